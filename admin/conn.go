@@ -10,7 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
-	"github.com/ashlarfs/ashlar/internal/transport/trust"
 )
 
 // pollInterval is the pause between the requests of a method that waits.
@@ -34,9 +33,11 @@ type Config struct {
 	// NodeFile is the certificate file of this machine's node. It is used if it is readable and
 	// Key is empty.
 	NodeFile string
+	// NodeAddr is the address of that node, as host:port. Since 0.16.0.
+	NodeAddr string
 
 	// File is the client file that LoadConfig has read, if any. When the cluster's masters
-	// change, the connection updates the list in this file. Clear File to prevent that.
+	// change, or the key gets a new certificate, the connection updates this file. Clear File to prevent that.
 	File string
 	// Volume is the default volume. Conn.CreateKey copies it to new client files.
 	Volume string
@@ -59,7 +60,7 @@ func LoadConfig(cluster string) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
-	return Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, File: c.File, Volume: c.Volume}, nil
+	return Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, NodeAddr: c.NodeAddr, File: c.File, Volume: c.Volume}, nil
 }
 
 // Conn is an administrator's connection to a cluster. It is safe for concurrent use.
@@ -83,7 +84,7 @@ func Connect(cluster string) (*Conn, error) {
 // ConnectConfig returns a connection to a cluster. It checks the credentials' format, but does not
 // dial yet.
 func ConnectConfig(conf Config) (*Conn, error) {
-	ring, err := trust.OpenRing(conf.Secret, conf.Key, conf.NodeFile)
+	ring, err := config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +92,7 @@ func ConnectConfig(conf Config) (*Conn, error) {
 		Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, Ring: ring, Name: conf.Name, Command: conf.Command,
 		OnMasters: config.MastersSaver(conf.File, conf.Cluster, nil),
 	})
-	opts := adminconn.Options{Timeout: cmp.Or(conf.Timeout, adminconn.DefaultTimeout), Secret: conf.Secret, Ring: ring, Volume: conf.Volume}
+	opts := adminconn.Options{Timeout: cmp.Or(conf.Timeout, adminconn.DefaultTimeout), Ring: ring, Node: conf.NodeAddr, Volume: conf.Volume}
 	return (*Conn)(adminconn.New(route, opts)), nil
 }
 

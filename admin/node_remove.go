@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -18,6 +19,9 @@ type NodeRoles struct {
 	Master      bool // the membership in the consensus group
 	Chunkserver bool // the node's disks
 	Gateway     bool // the node's iSCSI, NFS and SMB services
+	// Certificate says that the node has lost its last role, and its certificates were revoked. It is
+	// ignored in arguments. Since 0.16.0.
+	Certificate bool
 }
 
 // DrainNode starts moving a node's data to other nodes. If the node is a gateway, its clients move
@@ -81,14 +85,14 @@ func (c *Conn) WaitNodeDrained(ctx context.Context, name string, progress DrainP
 //
 // A chunkserver must be empty and stopped. Otherwise RemoveNode fails with [ashlar.Busy] and
 // changes nothing. So first drain the node, wait until it is empty, and stop its process. A node
-// that is only a master may be running, within the limits of [Conn.RemoveMaster]. The node can join
-// again until you revoke its key, "node:NAME", with [Conn.RevokeKey].
+// that is only a master may be running, within the limits of [Conn.RemoveMaster]. RemoveNode also revokes the
+// node's certificates, so the machine needs a token to join again.
 func (c *Conn) RemoveNode(ctx context.Context, name string) (removed NodeRoles, err error) {
 	return c.RemoveRoles(ctx, name, NodeRoles{Master: true, Chunkserver: true, Gateway: true})
 }
 
 // RemoveRoles is [Conn.RemoveNode] for some of a node's roles. The node keeps its other roles, and
-// may be running. RemoveRoles fails with [ashlar.NotExist] if the node has none of the given roles.
+// may be running. If no role remains, its certificates are revoked. RemoveRoles fails with [ashlar.NotExist] if the node has none of the given roles.
 func (c *Conn) RemoveRoles(ctx context.Context, name string, roles NodeRoles) (removed NodeRoles, err error) {
 	return c.removeRoles(ctx, name, roles, false)
 }
@@ -110,8 +114,12 @@ func (c *Conn) removeRoles(ctx context.Context, name string, roles NodeRoles, fo
 	}
 	n, err := FindNode(NodesOf(st, nil), name)
 	if err != nil {
-		if !gateway {
-			return removed, err
+		if !gateway { // an earlier removal may have been interrupted, or the node has joined and never started
+			revoked, revokeErr := c.revokeNode(ctx, name)
+			if revoked {
+				err = nil
+			}
+			return NodeRoles{Certificate: revoked}, cmp.Or(revokeErr, err)
 		}
 		n = &Node{Name: name}
 	}
@@ -143,7 +151,54 @@ func (c *Conn) removeRoles(ctx context.Context, name string, roles NodeRoles, fo
 		return removed, cmderr.Hintf(ashlar.E("remove role of node", ashlar.NotExist, name, errors.New("the node does not have that role")),
 			"`ashlar node list` shows the roles of each node")
 	}
-	return removed, nil
+	if n.Master != nil && !removed.Master || n.Chunkserver != nil && !removed.Chunkserver || gateway && !removed.Gateway {
+		return removed, nil
+	}
+	if removed.Master && n.Master.Alive {
+		c.awaitRemovedMaster(ctx, n.Addr)
+	}
+	removed.Certificate, err = c.revokeNode(ctx, name)
+	return removed, cmderr.Hintf(err, "the machine still has full access to the cluster; run `ashlar node remove %s` again", name)
+}
+
+// removedMasterWait is how long a running master gets to learn of its removal, before it loses its access.
+const removedMasterWait = 5 * time.Second
+
+func (c *Conn) awaitRemovedMaster(ctx context.Context, addr string) {
+	ctx, cancel := context.WithTimeout(ctx, removedMasterWait)
+	defer cancel()
+	for c.wire().Ask(ctx, addr, &wire.FindLeader{}, &wire.FindLeaderReply{}) == nil {
+		if pause(ctx, pollInterval) != nil {
+			return
+		}
+	}
+}
+
+// revokeNode revokes all keys of a node, and reports whether it had any.
+func (c *Conn) revokeNode(ctx context.Context, name string) (revoked bool, _ error) {
+	list, err := c.listKeys(ctx)
+	if err != nil {
+		return false, err
+	}
+	own := false
+	for _, k := range list.Keys {
+		switch h := k.Holder; {
+		case h.Kind != wire.HolderNode || h.Name != name || k.Revoked != 0:
+		case h.ID == list.Caller.ID:
+			own = true
+		default:
+			if err := c.wire().Call(ctx, &wire.Revoke{ID: h.ID}, nil); err != nil {
+				return false, err
+			}
+			revoked = true
+		}
+	}
+	if own { // last, because it closes this connection. The refusal of a retry proves the revocation
+		if err := c.wire().Call(ctx, &wire.Revoke{ID: list.Caller.ID}, nil); err != nil && !errors.Is(err, ashlar.Auth) {
+			return false, err
+		}
+	}
+	return revoked || own, nil
 }
 
 // removeChunkserver removes an empty, stopped chunkserver and its disks.

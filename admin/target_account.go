@@ -17,8 +17,6 @@ const (
 	// AccountSecretGood is the recommended minimum length of a secret. A shorter secret can
 	// be guessed from a captured login (RFC 7143 §9.2.1).
 	AccountSecretGood = 12
-	// vaultLabel derives the key for CHAP secrets. It is part of the stored format.
-	vaultLabel = "ashlar iscsi account 1"
 )
 
 // Account is a CHAP name and secret (RFC 7143 §12.1). [Targets.AddAccount] creates one.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -32,24 +33,20 @@ const (
 
 // TargetStore reads and changes the iSCSI configuration. It is safe for concurrent use.
 type TargetStore struct {
-	docs  ashlar.DocumentStore
-	vault state.Vault
+	docs ashlar.DocumentStore
+	// secret is called for each read, because a rotation encrypts the accounts with a new secret.
+	secret func(context.Context) ([]byte, error)
 }
 
 // NewTargetStore returns a store for the iSCSI configuration in docs. It uses the cluster secret to
 // encrypt the CHAP secrets. See also [Conn.TargetStore].
 func NewTargetStore(docs ashlar.DocumentStore, secret []byte) (*TargetStore, error) {
-	v, err := state.NewVault(secret, vaultLabel)
-	return &TargetStore{docs: docs, vault: v}, err
+	return &TargetStore{docs: docs, secret: func(context.Context) ([]byte, error) { return secret, nil }}, nil
 }
 
 // TargetStore returns the cluster's iSCSI configuration.
-func (c *Conn) TargetStore(ctx context.Context) (*TargetStore, error) {
-	secret, err := c.Secret(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return NewTargetStore(c, secret)
+func (c *Conn) TargetStore(context.Context) (*TargetStore, error) {
+	return &TargetStore{docs: c, secret: c.Secret}, nil
 }
 
 // Read returns a copy of the current configuration.
@@ -72,7 +69,7 @@ func (s *TargetStore) Watch(ctx context.Context, revision uint64) (*Targets, uin
 // read lists the documents repeatedly until no change has come in between.
 func (s *TargetStore) read(ctx context.Context) (*Targets, uint64, error) {
 	for {
-		t := &Targets{vault: s.vault, docs: map[string]ashlar.Document{}}
+		t := &Targets{docs: map[string]ashlar.Document{}}
 		var first uint64
 		for i, prefix := range []string{settingsDocument, targetPrefix, portalPrefix, accountPrefix} {
 			docs, revision, err := s.docs.Documents(ctx, prefix)
@@ -94,7 +91,9 @@ func (s *TargetStore) read(ctx context.Context) (*Targets, uint64, error) {
 		}
 		if len(again) == 0 || again[0].Version == t.docs[settingsDocument].Version {
 			t.sort()
-			return t, first, nil
+			secret, err := s.secret(ctx) // after the records, which a rotation may have just encrypted again
+			t.vault = vault.New(secret, vault.CHAPAccount)
+			return t, first, err
 		}
 	}
 }

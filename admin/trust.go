@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -26,6 +25,10 @@ type Trust struct {
 	EncryptData bool `json:"encrypt_data"`
 	// SecretRetired is set if the cluster no longer accepts the cluster secret for authentication.
 	SecretRetired bool `json:"secret_retired"`
+	// Rotating is set while [Conn.RotateTrust] has not finished, so that two authorities are valid. Since 0.16.0.
+	Rotating bool `json:"rotating"`
+	// Pending lists the nodes and clients for which the rotation waits. Since 0.16.0.
+	Pending []Pending `json:"pending"`
 	// Caller is the name of this connection's key, "node:NAME" or "secret".
 	Caller string `json:"caller"`
 	// Uncertified lists the nodes that have no certificate.
@@ -37,9 +40,10 @@ type Trust struct {
 	// Certificate is the CA certificate in PEM format.
 	Certificate []byte `json:"-"`
 
-	version uint64
-	keys    *wire.Keys
-	status  *ashlar.Status
+	version   uint64
+	authority []byte // DER
+	keys      *wire.Keys
+	status    *ashlar.Status
 }
 
 // Trust returns the state of authentication and encryption.
@@ -50,9 +54,14 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 		return nil, hintUpgrade(err)
 	}
 	t := &Trust{
-		Authority: fmt.Sprintf("%x", sha256.Sum256(now.Trust.Authority)), Certificate: trust.CertificateText(now.Trust.Authority),
+		Authority: fingerprint(now.Trust.Authority), authority: now.Trust.Authority, Certificate: trust.CertificateText(now.Trust.Authority),
 		EncryptData: now.Trust.EncryptData, SecretRetired: now.Trust.SecretRetired, BySecret: []string{}, version: now.Trust.Version,
 	}
+	var rotation wire.RotationState
+	if err := c.wire().Call(ctx, &wire.GetRotation{}, &rotation); err != nil {
+		return nil, err
+	}
+	t.Rotating, t.Pending = rotation.Phase != wire.RotationNone, pendingOf(&rotation)
 	if t.keys, err = c.listKeys(ctx); err != nil {
 		return nil, err
 	}
@@ -107,7 +116,8 @@ func (c *Conn) SetDataEncryption(ctx context.Context, on bool) error {
 	return c.wire().Call(ctx, &wire.SetTrust{Version: t.version, Change: change}, nil)
 }
 
-// RetireSecret makes the cluster accept only certificates. This cannot be undone.
+// RetireSecret makes the cluster accept only certificates. This cannot be undone. A new cluster does it
+// automatically.
 //
 // It fails with [ashlar.Busy] if the caller uses the secret, or if the masters would lose their quorum.
 // Unless force is set, it also fails while any node or client still depends on the secret.
@@ -116,7 +126,7 @@ func (c *Conn) RetireSecret(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	if err := t.checkRetire(force); err != nil {
+	if err := t.checkRetire(force); err != nil || t.SecretRetired {
 		return err
 	}
 	return c.wire().Call(ctx, &wire.SetTrust{Version: t.version, Change: wire.RetireSecret}, nil)
@@ -167,11 +177,15 @@ const tokenAttemptTimeout = 2 * time.Second
 
 // JoinToken returns a single-use token for "ashlar install --join", which adds a machine to the
 // cluster. The token expires after the duration valid, which is at most 168 hours, or when the
-// master that issued it restarts. JoinToken works without a leading master.
+// node that issued it restarts. That is the caller's own node if it responds, and otherwise a master.
+// JoinToken works without a leading master.
 func (c *Conn) JoinToken(ctx context.Context, valid time.Duration) (string, error) {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
 	masters := c.wire().Masters()
+	if own := c.wire().Node(); own != "" { // without a leader, only its tokens work
+		masters = append([]string{own}, slices.DeleteFunc(masters, func(addr string) bool { return addr == own })...)
+	}
 	if len(masters) == 0 {
 		return "", ashlar.E("token", ashlar.Invalid, "", errors.New("no master address is configured"))
 	}

@@ -134,7 +134,7 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	}
 	if conf.Ring == nil {
 		var err error
-		if conf.Ring, err = trust.OpenRing(conf.Secret, conf.Key, conf.NodeFile); err != nil {
+		if conf.Ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
 			return nil, err
 		}
 	}

@@ -22,7 +22,7 @@ func (s *Server) handleGetNodeContents(context.Context, *rpc.Request) (wire.Mess
 	}
 	if s.cfg.Ring != nil {
 		out.Trust = *s.cfg.Ring.Trust()
-		out.Trust.GrantKey = nil
+		out.Trust.GrantKey, out.Trust.OtherGrantKey = nil, nil
 	}
 	_, open := s.positions()
 	for _, w := range open {

@@ -2,10 +2,12 @@ package chunkserver
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -53,12 +55,16 @@ func (s *Server) granted(r *rpc.Request) error {
 // takeGrant judges the grant of an address and takes it out: other nodes need none, and those of
 // an earlier release know none.
 func (s *Server) takeGrant(h *wire.Holder, a *wire.Address, write bool) error {
-	t, ok := s.cfg.Ring.Granted(h.ID, a.Layer, a.Grant)
+	t, err := s.cfg.Ring.Granted(h.ID, a.Layer, a.Grant)
 	a.Grant = ""
-	if !ok || a.Gen > t.Gen || write && !t.Write {
-		return ashlar.E("request", ashlar.Permission, fmt.Sprintf("layer %x", uint64(a.Layer)), fmt.Errorf("key %s has no valid access grant for this data", h.Name))
+	kind := ashlar.Permission
+	switch {
+	case errors.Is(err, trust.ErrGrantSignature):
+		kind = ashlar.WrongGeneration // so the client asks the masters again, which replaces a grant from before a rotation
+	case err == nil && a.Gen <= t.Gen && (t.Write || !write):
+		return nil
 	}
-	return nil
+	return ashlar.E("request", kind, fmt.Sprintf("layer %x", uint64(a.Layer)), fmt.Errorf("key %s has no valid access grant for this data", h.Name))
 }
 
 // openTicket opens the ticket that a holder shows.
@@ -66,9 +72,13 @@ func (s *Server) openTicket(h *wire.Holder, ticket []byte) (*wire.Ticket, error)
 	if h.Kind == wire.HolderSecret || h.Kind == wire.HolderNode {
 		return rpc.OpenTicket(s.cfg.Secret, ticket)
 	}
-	secret, err := s.cfg.Ring.TicketSecret(h.ID)
+	secrets, err := s.cfg.Ring.TicketSecrets(h.ID)
 	if err != nil {
 		return nil, err
 	}
-	return rpc.OpenTicket(secret, ticket)
+	t, err := rpc.OpenTicket(secrets[0], ticket)
+	if err != nil && len(secrets) > 1 {
+		return rpc.OpenTicket(secrets[1], ticket)
+	}
+	return t, err
 }

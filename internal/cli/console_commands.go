@@ -291,8 +291,9 @@ var offers = map[string]offer{
 	"trash status":  {grant: shows},
 
 	"trust authority":     {grant: shows},
-	"trust encrypt":       {grant: changes},
+	"trust encrypt":       {grant: changes, flags: "force"},
 	"trust retire-secret": {grant: destroys, flags: "force"},
+	"trust rotate":        {grant: destroys, flags: "force"},
 	"trust status":        {grant: shows},
 
 	"upgrade finish": {grant: changes},

@@ -36,7 +36,7 @@ import (
 // notOffered has, by the reason, the commands (with all below them) and flags that the console has not.
 var notOffered = map[string][]string{
 	"uses the files, devices or programs of a machine": {
-		"serve", "mount", "dev", "install", "doctor", "inspect", "man", "nbd", "csi", "node join", "smb join", "smb leave",
+		"serve", "mount", "dev", "install", "doctor", "inspect", "man", "nbd", "csi", "node join", "trust secret", "smb join", "smb leave",
 		"image import", "image export", "send", "receive", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
 		"image attach", "image attachments", "image reattach", "image detach",
 		"config diff", "config apply", "config export --output", "metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",

@@ -38,8 +38,8 @@ a join token on it for each additional node:
 
 Instead of a token, you can give --join a copy of an existing node's
 client.toml, with the secret file in the same directory. This method works even
-when no node is running. It stops working after you run "ashlar trust
-retire-secret".
+when no node is running. But a cluster retires its secret as soon as its running
+nodes have certificates, unless you install the first node with --keep-secret.
 
 --join refuses the name of a running node, but without a leader it knows only
 the masters. The command checks the node's directories, ports and host names, as
@@ -66,6 +66,7 @@ directory on the root file system.
 	f.IntVar(&o.Replicas, "replicas", 0, "number of replicas in a new cluster (default: one for each node with a disk, up to 3)")
 	f.BoolVar(&o.Gateway, "gateway", false, "make this node a gateway, which can serve iSCSI, NFS, SMB and S3")
 	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which the gateway serves iSCSI; implies --gateway (default "+config.DefaultPortal+")")
+	f.BoolVar(&o.KeepSecret, "keep-secret", false, "accept the cluster secret until you run \"ashlar trust retire-secret\", so that more nodes can join with it")
 	f.StringVar(&o.Volume, "volume", "", "default volume to write into client.toml, unless that file exists")
 	return c
 }

@@ -172,8 +172,8 @@ gateway too. A node that is only a master exits when you remove it.
 "--role master" takes the master role from a running node, which continues to
 store data. If fewer than three running masters would remain, you need --force.
 
-The node's certificate remains valid, so the node can join again. To prevent
-that, run "ashlar key revoke node:NODE".
+When the node has no role left, its certificate is revoked. The machine then has
+no access to the cluster, and needs a token to join again.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node drain n3 --wait    # then stop n3
@@ -220,6 +220,12 @@ func runNodeRemove(ctx context.Context, g *global, name string, roleNames []stri
 		}
 		if removed.Master {
 			g.sayf("removed %s as a master", name)
+		}
+		if removed.Certificate {
+			g.sayf("revoked the certificate of %s", name)
+			if t, err := a.Trust(ctx); err == nil && !t.SecretRetired {
+				g.sayf("the machine still has the cluster secret, which grants access: run `ashlar trust retire-secret`")
+			}
 		}
 		return err
 	})

@@ -23,9 +23,9 @@ func newNodeTokenCmd(g *global) *cobra.Command {
 to "ashlar install --join" on that machine. The token works once. Keep it
 secret, because a node has full access to the cluster.
 
-The first master that responds issues the token, even if it is still waiting for
-the other masters of a new cluster. The token becomes invalid if that master
-restarts.
+The node on this machine issues the token, or else the first master that
+responds. The token becomes invalid if that node restarts. While the cluster has
+no leader, create the token as root on a node that has kept its data directory.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node token
@@ -63,7 +63,7 @@ func (g *global) guest(ctx context.Context, token string) (*enrol.Guest, error) 
 	}
 	guest, err := enrol.NewGuest(ctx, token)
 	if err != nil && ashlar.KindOf(err).Retryable() {
-		return nil, hintf(err, "check that the master that issued the token is running and reachable from this machine; unless the cluster is new, the masters also need a leader")
+		return nil, hintf(err, "check that the node that issued the token is running and reachable from this machine")
 	}
 	return guest, anotherToken(err)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 func newTrustCmd(g *global) *cobra.Command {
@@ -15,16 +16,13 @@ func newTrustCmd(g *global) *cobra.Command {
 		`Manages how nodes and clients authenticate each other, and whether data is
 encrypted in transit.
 
-Cluster connections use TLS 1.3, except with old releases. Both sides
-authenticate with a certificate from the cluster's certificate authority (CA),
-which the masters run. Until you retire the cluster secret, they can also
-authenticate with that secret.
-
-The contents of files and images can travel unencrypted, unless you run
-"ashlar trust encrypt on", or use a key created with --encrypt.`,
+Cluster connections use TLS 1.3. Both sides authenticate with a certificate from
+the cluster's certificate authority (CA), which the masters run. A new cluster
+accepts the cluster secret only until its nodes have certificates.`,
 		`  ashlar trust status
-  ashlar trust encrypt on`,
-		newTrustStatusCmd(g), newTrustEncryptCmd(g), newTrustRetireCmd(g), newTrustAuthorityCmd(g))
+  ashlar trust rotate`,
+		newTrustStatusCmd(g), newTrustEncryptCmd(g), newTrustRetireCmd(g), newTrustAuthorityCmd(g),
+		newTrustRotateCmd(g), newTrustSecretCmd(g))
 }
 
 // showTrust prints the state of trust. It first makes the change, unless that is nil.
@@ -48,6 +46,12 @@ func printTrust(g *global, t *admin.Trust) error {
 		return printJSON(g.Out, t)
 	}
 	g.sayf("authority  SHA-256 %s", t.Authority)
+	if t.Rotating {
+		g.sayf("rotation   unfinished: the old and the new CA are valid; run `ashlar trust rotate`")
+	}
+	for _, p := range t.Pending {
+		g.sayf("           waiting for %s: %s", p.Key, p.Problem)
+	}
 	g.sayf("you are    %s", t.Caller)
 	g.sayf("nodes      %d of %d have a certificate", len(t.Nodes)-len(t.Uncertified), len(t.Nodes))
 	for _, name := range t.Uncertified {
@@ -62,7 +66,7 @@ func printTrust(g *global, t *admin.Trust) error {
 		g.sayf("secret     retired: it no longer grants access")
 		return nil
 	}
-	g.sayf("secret     grants full access, even to older releases without TLS; to disable it, run `ashlar trust retire-secret`")
+	g.sayf("secret     grants full access; to disable it, run `ashlar trust retire-secret`")
 	for _, user := range t.BySecret {
 		g.sayf("           in use by %s", user)
 	}
@@ -84,34 +88,38 @@ which nodes and clients still authenticate with the cluster secret.
 }
 
 func newTrustEncryptCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	return g.weakens(&cobra.Command{
 		Use: "encrypt on|off", Short: "turn encryption of file and image data in transit on or off",
 		Long: `Turns encryption in transit on or off for the contents of files and images,
-between nodes and with Ashlar's own clients. Gateway protocols, such as NFS, are
-not affected. The change applies immediately, even while the cluster is in use.
+between nodes and with Ashlar's own clients. It is on by default. Gateway
+protocols, such as NFS, are not affected. The change applies immediately, even
+while the cluster is in use.
 
-Even with encryption off, file and image data is protected against tampering,
-and other cluster traffic is encrypted. Old releases without TLS have neither
-protection. They can connect until you run "ashlar trust retire-secret".
-
-Turning encryption on makes failover after a process crash slower: it takes a
-few seconds, as it does after a machine fails. Ashlar normally treats a closed
-connection as proof that a process has exited. With encryption on, it assumes
-that an attacker could have closed the connection, and waits for a timeout
-instead.
+Turning it off needs --force, because anyone on the network can then read the
+data. The data stays protected against tampering, and other cluster traffic
+stays encrypted.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust encrypt on
-  ashlar trust encrypt off`,
+  ashlar trust encrypt off --force`,
 		Args: args(1, 1), ValidArgs: []string{"on", "off"},
 		RunE: func(c *cobra.Command, args []string) error {
 			word := strings.ToLower(args[0])
 			if !slices.Contains(c.ValidArgs, word) {
 				return usagef("invalid argument %q: must be on or off", args[0])
 			}
-			return showTrust(c.Context(), g, func(a *admin.Conn) error { return a.SetDataEncryption(c.Context(), word == "on") })
+			return showTrust(c.Context(), g, func(a *admin.Conn) error {
+				t, err := a.Trust(c.Context())
+				if err == nil {
+					err = g.confirm(weakening.DataEncryption(t.EncryptData, word == "on"))
+				}
+				if err != nil {
+					return err
+				}
+				return a.SetDataEncryption(c.Context(), word == "on")
+			})
 		},
-	}
+	})
 }
 
 func newTrustRetireCmd(g *global) *cobra.Command {
@@ -119,8 +127,9 @@ func newTrustRetireCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "retire-secret", Short: "permanently disable authentication with the cluster secret",
 		Long: `Disables authentication with the cluster secret. Afterwards, nodes and clients
-must use TLS and a certificate. Copies of the secret no longer grant access, and
-releases that predate TLS cannot connect. You cannot undo this.
+must use a certificate, and copies of the secret no longer grant access. You
+cannot undo this. A new cluster does it automatically, unless you installed it
+with --keep-secret. An upgraded cluster needs this command.
 
 The command fails if a node has no certificate, or if a client is still
 connected with the secret. "ashlar trust status" lists them. Run the command as

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,6 +28,7 @@ type Client struct {
 	Secret   []byte           // nil with a Key
 	Key      []byte           // the text of one
 	NodeFile string           // TrustFile of the node that the client may act as, "" for none
+	NodeAddr string           // host:port of that node, if its configuration is known
 	Volume   string           // the default volume, "" for none
 }
 
@@ -144,7 +144,7 @@ func (f *clientFile) validate(src *source, secretFile string) (*Client, error) {
 		f.key(c, src, &a)
 	} else {
 		f.secret(c, src, secretFile, &a)
-		c.NodeFile = f.nodeFile(src, c.Secret)
+		c.NodeFile, c.NodeAddr = f.node(src, c.Secret)
 	}
 	if err := a.err(); err != nil {
 		return nil, err
@@ -169,17 +169,17 @@ func (f *clientFile) key(c *Client, src *source, a *all) {
 // TrustFile returns where a node with a data directory keeps its certificate.
 func TrustFile(data string) string { return filepath.Join(data, "trust") }
 
-// nodeFile returns the TrustFile of the node that the file names, or else of one with the same
+// node returns the TrustFile of the node that the file names, or else of one with the same
 // secret whose configuration lies beside it: root on a node needs no key.
-func (f *clientFile) nodeFile(src *source, secret []byte) string {
+func (f *clientFile) node(src *source, secret []byte) (file, addr string) {
 	if f.NodeData != "" {
-		return TrustFile(src.resolve(f.NodeData))
+		return TrustFile(src.resolve(f.NodeData)), ""
 	}
 	node, err := LoadServe(src.resolve(filepath.Base(DefaultServeFile)))
-	if err != nil || !bytes.Equal(node.Secret, secret) {
-		return ""
+	if err != nil || !SameSecret(node.Secret, secret) {
+		return "", ""
 	}
-	return TrustFile(node.Data)
+	return TrustFile(node.Data), node.Advertise
 }
 
 func (f *clientFile) secret(c *Client, src *source, override string, a *all) {

@@ -200,7 +200,7 @@ func TestWhatIsWrittenReadsBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := &Client{File: cf, Cluster: c.Cluster, Masters: []string{"127.0.0.1:9501", "127.0.0.1:9502"}, Named: c.Masters, Secret: c.Secret, NodeFile: TrustFile(c.Data), Volume: "main"}
+	want := &Client{File: cf, Cluster: c.Cluster, Masters: []string{"127.0.0.1:9501", "127.0.0.1:9502"}, Named: c.Masters, Secret: c.Secret, NodeFile: TrustFile(c.Data), NodeAddr: c.Advertise, Volume: "main"}
 	if diff := cmp.Diff(want, cl); diff != "" {
 		t.Error(diff)
 	}

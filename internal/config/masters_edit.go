@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/pelletier/go-toml/v2/unstable"
 
@@ -17,33 +18,55 @@ import (
 
 // updateClientFile makes the masters setting of a client file name the given masters. It changes nothing else.
 func updateClientFile(file string, cluster ashlar.ClusterID, masters []Master) error {
+	return editClientFile(file, func(text []byte, raw *clientFile) ([]byte, error) {
+		if id, _ := ashlar.ParseClusterID(raw.Cluster); id != cluster { // both are zero if the file names no cluster
+			return nil, errors.New("the client file now belongs to another cluster")
+		}
+		return editMasters(text, masters), nil
+	})
+}
+
+// readClientFile decodes a client file that can be read repeatedly, unlike a pipe. It returns the file's text.
+func readClientFile(file string, raw *clientFile) ([]byte, error) {
+	fi, err := os.Stat(file)
+	if err != nil {
+		return nil, err
+	}
+	if !fi.Mode().IsRegular() || fi.Size() > fileMax {
+		return nil, errors.New("the client file is not a small regular file")
+	}
+	text, err := os.ReadFile(file)
+	if err == nil {
+		_, err = decodeBytes(file, text, raw)
+	}
+	return text, err
+}
+
+// editing keeps the updates of the masters and of the key from undoing each other.
+var editing sync.Mutex
+
+// editClientFile replaces the text of a client file, unless edit returns the same text.
+func editClientFile(file string, edit func(text []byte, raw *clientFile) ([]byte, error)) error {
+	editing.Lock()
+	defer editing.Unlock()
 	file, err := filepath.EvalSymlinks(file)
 	if err != nil {
 		return err
 	}
-	fi, err := os.Stat(file)
-	if err != nil {
-		return err
-	}
-	if !fi.Mode().IsRegular() || fi.Size() > fileMax {
-		return errors.New("the client file is not a small regular file")
-	}
-	old, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
 	var raw clientFile
-	if _, err := decodeBytes(file, old, &raw); err != nil {
+	old, err := readClientFile(file, &raw)
+	if err != nil {
 		return err
 	}
-	if id, _ := ashlar.ParseClusterID(raw.Cluster); id != cluster { // both are zero if the file names no cluster
-		return errors.New("the client file now belongs to another cluster")
-	}
-	text := editMasters(old, masters)
-	if bytes.Equal(text, old) {
-		return nil
+	text, err := edit(old, &raw)
+	if err != nil || bytes.Equal(text, old) {
+		return err
 	}
 	if _, err := decodeBytes(file, text, new(clientFile)); err != nil {
+		return err
+	}
+	fi, err := os.Stat(file)
+	if err != nil {
 		return err
 	}
 	return rewriteFile(file, fi, text)

@@ -12,6 +12,7 @@ import (
 	"runtime"
 
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
 // SecretMin is the shortest cluster secret, in bytes; what NewSecret makes is
@@ -24,6 +25,9 @@ func NewSecret() []byte {
 	rand.Read(b) // never fails
 	return []byte(hex.EncodeToString(b))
 }
+
+// SameSecret reports whether two secret files are of the same cluster. One may be from before a rotation.
+func SameSecret(a, b []byte) bool { return bytes.Equal(vault.Parse(a).First(), vault.Parse(b).First()) }
 
 // ReadSecret reads a secret file, which only its owner may read.
 func ReadSecret(file string) ([]byte, error) {
@@ -48,6 +52,34 @@ func ReadSecret(file string) ([]byte, error) {
 			Want: fmt.Sprintf("it must be at least %d bytes (`ashlar install` generates a suitable secret)", SecretMin)}
 	}
 	return b, nil
+}
+
+// UpdateSecretFile adds the secrets of rotations to a node's secret file, because administrators keep copies
+// of that file for restores. It never removes a secret. It does nothing if file is empty.
+func UpdateSecretFile(file string, secret []byte) error {
+	all := vault.Parse(secret)
+	if file == "" || len(all.All) == 1 {
+		return nil
+	}
+	old, err := ReadSecret(file)
+	if err != nil {
+		return err
+	}
+	if !SameSecret(old, secret) {
+		return errors.New("the secret file belongs to another cluster")
+	}
+	text := all.With(vault.Parse(old).All...).Text()
+	if bytes.Equal(text, old) {
+		return nil
+	}
+	if file, err = filepath.EvalSymlinks(file); err != nil { // the secret must stay on its encrypted device
+		return err
+	}
+	fi, err := os.Stat(file)
+	if err != nil {
+		return err
+	}
+	return rewriteFile(file, fi, append(text, '\n'))
 }
 
 // Private refuses a file that other users may read. It accepts every file on Windows, where

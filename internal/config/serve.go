@@ -34,6 +34,7 @@ type Serve struct {
 	Cluster     ashlar.ClusterID
 	Secret      []byte
 	SecretFile  string
+	KeepSecret  bool // the masters must not retire the secret automatically
 	Name        string
 	Listen      string // host:port
 	Advertise   string // host:port that other nodes and clients use
@@ -106,6 +107,7 @@ type Pool struct {
 type serveFile struct {
 	Cluster    string   `toml:"cluster"`
 	SecretFile string   `toml:"secret_file"`
+	KeepSecret bool     `toml:"keep_secret"`
 	Name       string   `toml:"name"`
 	Listen     string   `toml:"listen"`
 	Advertise  string   `toml:"advertise"`

@@ -52,7 +52,7 @@ func (f *serveFile) identity(c *Serve, src *source, a *all) {
 	if f.Data == "" {
 		a.addf(src.at("data"), "data", "set it to a directory on persistent storage, such as /var/lib/ashlar", "missing")
 	}
-	c.Data, c.SecretFile = src.resolve(f.Data), src.resolve(f.SecretFile)
+	c.Data, c.SecretFile, c.KeepSecret = src.resolve(f.Data), src.resolve(f.SecretFile), f.KeepSecret
 }
 
 func (f *serveFile) roles(c *Serve, src *source, a *all) {

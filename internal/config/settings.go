@@ -29,7 +29,11 @@ var NodeSettings = []Setting{
 	{
 		Key: "secret_file", Type: "path",
 		Doc: fmt.Sprintf("The file that contains the cluster secret. The secret is the same on every node, and is at least %d bytes long. "+
-			"Only the owner may have access to the file (mode 0600). Keep the file even after `ashlar trust retire-secret`, because the masters encrypt stored credentials with the secret.", SecretMin),
+			"Only the owner may have access to the file (mode 0600). The masters encrypt stored credentials with the secret. The node adds the new secret to the file after `ashlar trust rotate`.", SecretMin),
+	},
+	{
+		Key: "keep_secret", Type: "boolean", Default: "`false`",
+		Doc: "Keeps a new cluster from retiring its secret automatically, so that nodes and clients can authenticate with the secret until you run `ashlar trust retire-secret`. One node with this setting is enough.",
 	},
 	{
 		Key: "name", Type: "string",
@@ -220,7 +224,7 @@ var ClientSettings = []Setting{
 	},
 	{
 		Key: "secret_file", Type: "path", Default: "none",
-		Doc: "The file that contains the cluster secret, with mode 0600. The secret grants all rights until you run `ashlar trust retire-secret`. " +
+		Doc: "The file that contains the cluster secret, with mode 0600. The secret grants all rights until it is retired. " +
 			"The environment variable `" + EnvSecretFile + "` overrides this key.",
 	},
 	{

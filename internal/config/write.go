@@ -17,6 +17,9 @@ func ServeText(s *Serve, secretFile string) []byte {
 	line("# Configuration of one Ashlar node. `ashlar help serve` describes all settings.")
 	line("cluster     = %q", s.Cluster)
 	line("secret_file = %q", secretFile)
+	if s.KeepSecret {
+		line("keep_secret = true")
+	}
 	line("name        = %q", s.Name)
 	line("listen      = %q", s.Listen)
 	line("advertise   = %q", s.Advertise)

@@ -59,7 +59,6 @@ func newFeatures(l *lead) *features {
 		archive:  archive,
 		buckets:  bucket.New(l),
 		events:   eventlog.New(l),
-		keys:     keys.New(l, cfg.Secret, cfg.Ring, cfg.Server.Peers),
 		keyUses:  keydetails.New(l, cfg.Ring, cfg.Server.Peers),
 		nfs:      nfs.New(l, gatewaySessions{l}),
 		reclaim:  reclaim.New(archive.ForCleanup()),
@@ -68,6 +67,7 @@ func newFeatures(l *lead) *features {
 		slow:     slow.New(l),
 		tiers:    tier.New(l),
 	}
+	f.keys = keys.New(l, cfg.Ring, cfg.Server.Peers, f.releases.NodeNames)
 	f.space = space.New(l, func(pool uint32) uint64 { return f.trash.Bytes(pool) })
 	f.trash = trash.New(l, cfg.Trash, f.space.Capacity)
 	damaged, anyUnreadable := damage.New(l)

@@ -101,6 +101,7 @@ func (l *lead) initCluster() error {
 		if _, err := upgrade.Activate(tx, wire.Capability(initialCapability), nil); err != nil {
 			return "", err
 		}
+		key.StoreMark(tx, key.RetireSecret())
 		return "new cluster", placement.CreateDefaultPool(tx, replicas, chosen)
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/feature/keydetails"
+	"github.com/ashlarfs/ashlar/internal/master/feature/keys"
 	"github.com/ashlarfs/ashlar/internal/master/feature/metabackup"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -27,7 +28,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/master/tiering"
-	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
 )
@@ -271,13 +271,20 @@ func (r *reconciliation) keepTrust(now int64) error {
 			"If the cluster secret has changed, also replace the S3 keys and the stored passwords and secrets")
 		return nil
 	}
-	if _, err := trust.OpenAuthority(s.Authority, s.Sealed, r.c.Secret); err != nil {
-		return ashlar.E("reconcile metadata", ashlar.Invalid, r.why, errors.New("this node's cluster secret is not the secret of the metadata; "+
-			"install the nodes with the original secret, or add --reset-keys to give up all keys and stored passwords"))
-	}
 	remembered := []wire.Trust{*r.c.Ring.Trust()}
 	for _, n := range r.nodes {
 		remembered = append(remembered, n.Trust)
+	}
+	newest := authority.Newest(remembered)
+	note, err := (&keys.Restore{Cluster: r.c.Cluster, Now: now, Secret: r.c.Ring.Secret(), Newest: newest}).RepeatRotations(r.tx)
+	if errors.Is(err, keys.ErrWrongSecret) {
+		return ashlar.E("reconcile metadata", ashlar.Invalid, r.why, fmt.Errorf("%w; install the nodes with the secret file from after the last "+
+			"`ashlar trust rotate`, or else the original one, or add --reset-keys to give up all keys and stored passwords", err))
+	} else if err != nil {
+		return err
+	}
+	if note != "" {
+		r.note(note)
 	}
 	if authority.RevokesUnlisted(r.tx) {
 		r.note("client keys that were created after the restored metadata are revoked, because of an earlier `ashlar key revoke --unlisted`; create them again")
@@ -285,9 +292,11 @@ func (r *reconciliation) keepTrust(now int64) error {
 		r.note("client keys that were created after the restored metadata still work, and appear in `ashlar key list` when they are next used; " +
 			"to revoke all that have not appeared yet, run `ashlar key revoke --unlisted`")
 	}
-	reopened, err := authority.Reconcile(r.tx, now, remembered, r.c.Ring.Credential() == nil)
+	settings := authority.Newest([]wire.Trust{s.Trust, *newest})
+	settings.SecretRetired = settings.SecretRetired || note != "" // a rotation has retired it
+	reopened, err := authority.Reconcile(r.tx, now, remembered, settings, r.c.Ring.Credential() == nil)
 	if reopened {
-		r.note("the cluster secret admits nodes and clients again; when all nodes have certificates, run `ashlar trust retire-secret`")
+		r.note("the cluster secret gives access again, until all nodes have started and have certificates")
 	}
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package master
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -34,6 +35,7 @@ type clientSession struct {
 	small       int          // files that it has written since one that was not
 	written     ashlar.Inode // the last of those
 	ticket      clock.Time   // when the last was given, 0 for never
+	ticketKey   []byte       // the grant key that has signed that one
 	expires     int64        // when that one does, in operation time
 	mayReturn   bool         // its client keeps files open across a lost session, and has not closed it
 	recalls     bool         // it has asked this leader for recalls of NFS delegations
@@ -206,10 +208,12 @@ func (l *lead) mayRenew() error {
 func (l *lead) freshTicket(s *clientSession) []byte {
 	secret := l.m.cfg.Secret
 	if s.key != 0 {
-		var err error
-		if secret, err = l.m.cfg.Ring.TicketSecret(s.key); err != nil {
+		s.ticketKey = l.m.cfg.Ring.Trust().GrantKey
+		secrets, err := l.m.cfg.Ring.TicketSecrets(s.key)
+		if err != nil {
 			return nil // with the next renewal, then
 		}
+		secret = secrets[0]
 	}
 	s.ticket, s.expires = l.m.clk.Now(), l.OperationTime()+int64(TicketTime)
 	return rpc.SignTicket(secret, &wire.Ticket{
@@ -225,8 +229,9 @@ func (l *lead) renew(s *clientSession) *wire.SessionRenewReply {
 	}
 	s.renewed = l.m.clk.Now()
 	reply := &wire.SessionRenewReply{LeaseMs: ms(l.m.cfg.Lease), Term: l.term, NeedHello: !s.hello}
+	rotated := s.key != 0 && !bytes.Equal(s.ticketKey, l.m.cfg.Ring.Trust().GrantKey)
 	// The time of day may have jumped.
-	if s.ticket == 0 || s.renewed.Sub(s.ticket) >= TicketTime/2 || s.expires-l.OperationTime() < int64(TicketTime/2) {
+	if s.ticket == 0 || rotated || s.renewed.Sub(s.ticket) >= TicketTime/2 || s.expires-l.OperationTime() < int64(TicketTime/2) {
 		reply.Ticket = l.freshTicket(s)
 	}
 	return reply

@@ -201,11 +201,12 @@ func (n *Node) initRPC() {
 	n.leader = masterconn.NewLeader(n.client, config.AppendAddrs(nil, slices.Concat(n.conf.Masters, n.storedMasters)), n.clock, n.log)
 	n.leader.NotifyMasters(n.mastersChanged)
 	n.conn = n.newConn("")
-	enrol.Invite(n.server, n.conf, n.ring, n.leader, n.conn, n.reportEvent)
-	enrol.ServePredecessors(n.server, n.conf, n.ring, n.leader, n.conn)
 	n.keeper = enrol.NewKeeper(enrol.KeeperConfig{
-		Name: n.conf.Name, File: config.TrustFile(n.conf.Data), Ring: n.ring, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
+		File: config.TrustFile(n.conf.Data), SecretFile: n.conf.SecretFile, KeepSecret: n.conf.KeepSecret,
+		Ring: n.ring, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
 	})
+	enrol.Invite(n.server, n.conf, n.keeper, n.conn, n.reportEvent)
+	enrol.ServePredecessors(n.server, n.conf, n.ring, n.leader, n.conn)
 	n.server.Handle((&wire.GetBuild{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return new(wire.ThisBuild()), nil })
 	n.server.Handle((&wire.GetEncryption{}).Kind(), n.getEncryption)
 	n.server.Handle((&wire.GetJoinRules{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return n.encryption.JoinRules(), nil })

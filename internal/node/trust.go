@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -30,6 +31,10 @@ func (n *Node) loadCredentials() (err error) {
 	}
 	return nil
 }
+
+// firstSecret returns the secret with which the cluster was created. It signs the tickets of nodes and the NFS
+// file handles, which must stay valid across a rotation. Neither gives access without another credential.
+func (n *Node) firstSecret() []byte { return vault.Parse(n.ring.Secret()).First() }
 
 // renewCertificate keeps the certificate and the revoked keys up to date until ctx ends.
 func (n *Node) renewCertificate(ctx context.Context) {

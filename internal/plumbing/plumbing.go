@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
@@ -67,7 +68,9 @@ func PageConn(conf client.Config, c *rpc.Client, leader *masterconn.Leader, stat
 }
 
 func newConn(conf client.Config, route adminconn.Route, opts adminconn.Options) *admin.Conn {
-	opts.Secret, opts.Ring = conf.Secret, caller(conf).Ring
+	if opts.Ring = caller(conf).Ring; opts.Ring == nil {
+		opts.Ring = trust.NewRing(conf.Secret, nil)
+	}
 	return (*admin.Conn)(adminconn.New(route, opts))
 }
 
@@ -85,7 +88,7 @@ func DialBuckets(ctx context.Context, conf client.Config, openFile func(string, 
 	c, clk := caller(conf), conf.Clock //nolint:staticcheck // see the package comment
 	if c.Ring == nil {
 		var err error
-		if c.Ring, err = trust.OpenRing(conf.Secret, conf.Key, conf.NodeFile); err != nil {
+		if c.Ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
 			return nil, err
 		}
 	}
@@ -96,7 +99,7 @@ func DialBuckets(ctx context.Context, conf client.Config, openFile func(string, 
 }
 
 // BucketConn returns an administrator's connection that shares the session of a store. Its requests
-// have no timeout. It needs no Close.
-func BucketConn(s *bucket.Store, secret []byte) *admin.Conn {
-	return (*admin.Conn)(adminconn.New(s.Route(), adminconn.Options{Secret: secret}))
+// have no timeout, and it has no secret. It needs no Close.
+func BucketConn(s *bucket.Store) *admin.Conn {
+	return (*admin.Conn)(adminconn.New(s.Route(), adminconn.Options{}))
 }

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
-	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -32,7 +32,7 @@ func RecoverSpool(ctx context.Context, conf client.Config, s *spool.Spool) (err 
 	defer cancel()
 	ring, clk := conf.Ring, conf.Clock //nolint:staticcheck // see the package comment
 	if ring == nil {
-		if ring, err = trust.OpenRing(conf.Secret, conf.Key, conf.NodeFile); err != nil {
+		if ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
 			return err
 		}
 	}

@@ -48,7 +48,7 @@ type NodeContents struct {
 	Rack  string
 	Wall  int64  // its time of day, nanoseconds since 1970
 	Term  uint64 // the highest that it has heard from a leader
-	Trust Trust  // without GrantKey
+	Trust Trust  // without the grant keys
 	// Serving says that it holds a lease, so a leader exists.
 	Serving bool
 	Disks   []DiskContents
@@ -80,7 +80,7 @@ func (m *NodeContents) Fields(c *Codec) {
 	Text(c, &m.Rack, labelTextMax)
 	I64(c, &m.Wall)
 	U64(c, &m.Term)
-	m.Trust.Fields(c)
+	m.Trust.AllFields(c)
 	Bool(c, &m.Serving)
 	List(c, &m.Disks, DisksMax, func(c *Codec, d *DiskContents) {
 		diskInfo(c, &d.DiskInfo)

@@ -78,6 +78,8 @@ type Holder struct {
 	ID   KeyID
 	Name string
 	Rights
+	// Authority is the certificate of the CA that has verified the holder. It is not coded.
+	Authority []byte
 }
 
 // Administers tells whether the holder may do everything.

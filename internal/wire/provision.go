@@ -18,8 +18,6 @@ var (
 const (
 	// ImageTargetDocuments starts the names of the records image-target/POOL/IMAGE/.
 	ImageTargetDocuments = "image-target/"
-	// TargetSecretLabel derives the key for their CHAP secrets. It is part of the stored format.
-	TargetSecretLabel = "ashlar image target 1"
 
 	targetSecretMax = 320 // bytes, with the nonce and the tag
 )

@@ -23,6 +23,8 @@ const (
 	RiskNodeOutdated      = "node_outdated"
 	RiskTaskFailing       = "task_failing"
 	RiskUpgradeUnfinished = "upgrade_unfinished"
+	RiskSecretAccepted    = "secret_accepted"
+	RiskRotationPending   = "rotation_pending"
 	RiskLinkSlow          = "link_slow"
 	RiskNodeRoom          = "node_room"
 	RiskClockSkew         = "clock_skew"

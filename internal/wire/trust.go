@@ -62,6 +62,7 @@ type Trust struct {
 	SecretRetired bool    // the secret lets nobody in
 	EncryptData   bool
 	GrantKey      []byte // signs what confines keys; only those who administer learn it
+	Rotation             // coded by AllFields, but not by Fields
 }
 
 // Kind implements Message.
@@ -297,12 +298,14 @@ func (m *Join) Fields(c *Codec) {
 	Blob(c, &m.PublicKey, KeyBytesMax)
 }
 
-// Joined is what a node needs. Certified is empty while the masters have no authority.
+// Joined is what a node needs. Certified is empty while the masters have no authority. Without a
+// leader, Certified has a provisional certificate, and Voucher is the certificate of its signer.
 type Joined struct {
 	Cluster   ashlar.ClusterID
 	Masters   []string // name=host:port
 	Secret    []byte
 	Certified Certified
+	Voucher   []byte
 }
 
 // Kind implements Message.
@@ -314,4 +317,6 @@ func (m *Joined) Fields(c *Codec) {
 	List(c, &m.Masters, MastersMax, func(c *Codec, s *string) { Text(c, s, textMax) })
 	Blob(c, &m.Secret, KeyBytesMax)
 	m.Certified.Fields(c)
+	m.Certified.Trust.Rotation.Fields(c)
+	Blob(c, &m.Voucher, CertificateMax)
 }

@@ -156,7 +156,7 @@ func (n *node) start(delay time.Duration) (err error) {
 	})
 	recorder.Handle(n.server)
 	keeper := enrol.NewKeeper(enrol.KeeperConfig{
-		Name: n.name, File: trustFile, Ring: n.ring, Leader: leader, Logger: n.log,
+		File: trustFile, Ring: n.ring, Leader: leader, Logger: n.log,
 		Hosts: func(context.Context) ([]string, error) { return []string{n.name}, nil },
 	})
 	ctx, cancel := context.WithCancel(context.Background())

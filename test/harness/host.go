@@ -99,7 +99,7 @@ func (c *Cluster) Configure(adjust func(*Host, *config.Serve)) error {
 	for _, h := range c.Hosts {
 		conf := &config.Serve{
 			Cluster: id, Name: h.Name, Listen: h.Addr(), Advertise: h.Addr(), Data: "data", Master: true, Chunkserver: true, Masters: masters,
-			Disks: []config.Disk{{Path: "disk", Reserve: 64 << 20}},
+			Disks: []config.Disk{{Path: "disk", Reserve: 64 << 20}}, KeepSecret: true, // the client file has only the secret
 		}
 		if adjust != nil {
 			adjust(h, conf)

@@ -40,7 +40,7 @@ func (m *Machine) serveS3(ctx context.Context, conf sdk.Config) error {
 	if err != nil {
 		return err
 	}
-	server := s3.New(s3.Config{Store: store, Secret: m.c.secret, Clock: m.clock, Logger: conf.Logger})
+	server := s3.New(s3.Config{Store: store, Secret: func() []byte { return m.c.secret }, Clock: m.clock, Logger: conf.Logger})
 	var tasks sync.WaitGroup
 	tasks.Go(func() { m.c.watchSessions(ctx, store) })
 	tasks.Go(func() {

@@ -40,7 +40,7 @@ func TestADelayedWriteDoesNotLandWhenItsAddressReturns(t *testing.T) {
 		t.Run(mover, func(t *testing.T) {
 			other, network := newSetting(t), new(movingAddress)
 			r := &service{Config: Config{
-				Documents: new(documenttest.Memory), Network: network, Listen: "127.0.0.1:0", Secret: []byte("secret"), Logger: slog.New(slog.DiscardHandler),
+				Documents: new(documenttest.Memory), Network: network, Listen: "127.0.0.1:0", Secret: testSecret, Logger: slog.New(slog.DiscardHandler),
 				Local: func(netip.Addr) bool { return !network.away.Load() },
 				Dial:  func(context.Context) (Cluster, func(), error) { return newMemory(t, other.here.c), func() {}, nil },
 			}}

@@ -45,7 +45,7 @@ func (s *Server) setKerberos(file []byte, principals []admin.Principal) (err err
 
 // readKerberos gives the server what the cluster says now. amiss keeps only clients of Kerberos from being served.
 func (r *service) readKerberos(ctx context.Context) (amiss, err error) {
-	file, amiss := admin.ReadKeytab(ctx, r.Documents, r.Secret)
+	file, amiss := admin.ReadKeytab(ctx, r.Documents, r.Secret())
 	if amiss != nil && !errors.Is(amiss, ashlar.Auth) {
 		return nil, amiss
 	}

@@ -63,7 +63,7 @@ func TestAConfirmedChangeOfAnExportAppliesToTheNextCall(t *testing.T) {
 			t.Cleanup(running.Wait)
 			running.Go(func() {
 				Run(ctx, Config{
-					Documents: g, Network: g, Lease: g, Reloader: &g.reloader, Secret: []byte("secret"), Logger: slog.New(slog.DiscardHandler),
+					Documents: g, Network: g, Lease: g, Reloader: &g.reloader, Secret: testSecret, Logger: slog.New(slog.DiscardHandler),
 					Dial: func(context.Context) (Cluster, func(), error) { return cluster, func() {}, nil },
 				})
 			})

@@ -17,6 +17,7 @@ import (
 	clusterstate "github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
 const (
@@ -45,8 +46,9 @@ type Config struct {
 	Local func(netip.Addr) bool
 	// Ready, unless nil, is called whenever what is exported is served as far as it can be.
 	// check tells from then on whether clients are.
-	Ready  func(check func(context.Context) error)
-	Secret []byte // of the cluster
+	Ready func(check func(context.Context) error)
+	// Secret returns the cluster's secrets, which change in a rotation.
+	Secret func() []byte
 	TLS    TLS
 	// Documents is where exports are kept.
 	Documents ashlar.DocumentStore
@@ -199,7 +201,7 @@ func (r *service) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.server, err = NewServer(c, r.Secret, r.Logger); err != nil {
+	if r.server, err = NewServer(c, vault.Parse(r.Secret()).First(), r.Logger); err != nil {
 		done()
 		return err
 	}

@@ -23,7 +23,7 @@ func TestAnAddressThatIsTakenIsToldOnce(t *testing.T) {
 	var log bytes.Buffer
 	r := &service{Config: Config{
 		Documents: new(documenttest.Memory),
-		Network:   fixed{}, Listen: taken.Addr().String(), Secret: []byte("secret"), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Network:   fixed{}, Listen: taken.Addr().String(), Secret: testSecret, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Dial: func(context.Context) (Cluster, func(), error) { return newMemory(t, filetest.New()), func() {}, nil },
 	}}
 	defer r.close()
@@ -58,3 +58,5 @@ func TestAFloatingAddressIsServedOnceItsPortIsFree(t *testing.T) {
 		t.Errorf("served %q after %d attempts", served, attempts)
 	}
 }
+
+func testSecret() []byte { return []byte("secret") }

@@ -140,7 +140,7 @@ func (w *world) startGateway() *gateway {
 	ln, err := new(net.ListenConfig).Listen(w.ctx, "tcp", "127.0.0.1:0")
 	w.must(err)
 	g := &gateway{store: store, meter: new(meter.Node), addr: ln.Addr().String()}
-	g.server = New(Config{Store: store, Secret: w.secret, Meter: g.meter})
+	g.server = New(Config{Store: store, Secret: func() []byte { return w.secret }, Meter: g.meter})
 	served := make(chan error)
 	go func() { served <- g.server.Serve(w.ctx, ln) }()
 	w.t.Cleanup(func() {

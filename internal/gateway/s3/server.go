@@ -42,8 +42,8 @@ type Config struct {
 	Store *bucket.Store
 	// Cluster is sent in every response, so that a backup job recognizes its own cluster at any address.
 	Cluster ashlar.ClusterID
-	// Secret is the cluster's secret. It decrypts the secrets of S3 keys.
-	Secret []byte
+	// Secret returns the cluster's secrets, which decrypt the secrets of S3 keys.
+	Secret func() []byte
 	Clock  clock.Clock  // nil means clock.Real
 	Logger *slog.Logger // may be nil
 	Meter  *meter.Node  // may be nil
@@ -88,7 +88,7 @@ func New(conf Config) *Server {
 	s.acceptor = socket.NewAcceptor(admitted, min(halfOpenMax, admitted/2), s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.requests.Store(uint64(conf.Clock.Wall()))
-	s.admin = plumbing.BucketConn(conf.Store, conf.Secret)
+	s.admin = plumbing.BucketConn(conf.Store)
 	s.catalog = newCatalog(&s.conf, s.admin)
 	s.keyUses = state.NewKeyUses()
 	s.tasks.Go(func() { s.keyUses.Run(s.ctx, conf.Clock, conf.Store.Route().Call) })

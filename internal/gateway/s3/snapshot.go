@@ -125,7 +125,7 @@ func parseKey(conf *Config, d ashlar.Document) (*accessKey, error) {
 	if err := state.Decode(d, &k.S3Key); err != nil {
 		return nil, err
 	}
-	secret, err := k.Secret(conf.Secret)
+	secret, err := k.Secret(conf.Secret())
 	if err != nil {
 		return nil, err
 	}

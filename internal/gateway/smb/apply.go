@@ -45,7 +45,7 @@ func (h *head) applyUsers(ctx context.Context, users []admin.SMBUser) error {
 	lacks := h.provideAccounts(ctx, users)
 	var b strings.Builder
 	for _, u := range users {
-		hash, err := u.Hash(h.node.Secret)
+		hash, err := u.Hash(h.secret())
 		if uid, known := h.accounts[u.Name]; known && err == nil {
 			fmt.Fprintf(&b, "%s:%d:%s:%X:[UX         ]:LCT-00000001:\n", u.Name, uid, strings.Repeat("X", 32), hash)
 		}

@@ -152,7 +152,7 @@ func (h *head) prepare(ctx context.Context) error {
 		openDirs(filepath.Dir(winbindSocket), barredDir, runDir+"/lock", runDir+"/cache", runDir+"/state"),
 		openDirs(ctdbRunDirs(h.build)...),
 		h.writeProbeShare(),
-		h.write(runDir+"/secret", string(h.node.Secret), 0o600),
+		h.write(runDir+"/secret", string(h.secret()), 0o600),
 		h.write(clientFile, string(config.NodeClientText(h.node.Cluster, h.node.Masters, "secret", "", h.node.Data)), 0o600),
 		h.write(ctdbDir+"/ctdb.conf", ctdbConf(addr, state), 0o600),
 		h.write(ctdbDir+"/ctdb.tunables", tunables, 0o600),

@@ -38,6 +38,7 @@ type Cluster interface {
 // Service runs Samba while the gateway is to serve SMB.
 type Service struct {
 	node    *config.Serve
+	secret  func() []byte
 	cluster Cluster
 	log     *slog.Logger
 	cancel  context.CancelFunc
@@ -49,11 +50,11 @@ type Service struct {
 	news    chan struct{}                 // of state
 }
 
-// Start starts the service of a node that is a gateway.
-func Start(node *config.Serve, cluster Cluster, log *slog.Logger) *Service {
+// Start starts the service of a node that is a gateway. secret returns the cluster's secrets.
+func Start(node *config.Serve, secret func() []byte, cluster Cluster, log *slog.Logger) *Service {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Service{
-		node: node, cluster: cluster, log: log, cancel: cancel,
+		node: node, secret: secret, cluster: cluster, log: log, cancel: cancel,
 		ended: make(chan struct{}), changed: make(chan struct{}, 1), news: make(chan struct{}, 1),
 	}
 	go func() {

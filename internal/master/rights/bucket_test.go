@@ -27,9 +27,9 @@ func TestAKeyGetsNoWriteGrantForAStagedOrLockedFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		wire.EachObject(reply, func(o *wire.Object, a *ashlar.Attr) {
-			terms, ok := ring.Granted(h.ID, o.Layer, o.Grant)
-			if seen = true; !ok || terms.Write != (a.Inode == w.ours.file) {
-				t.Errorf("%T%+v: the grant for %d is %+v, %v", m, m, a.Inode, terms, ok)
+			terms, err := ring.Granted(h.ID, o.Layer, o.Grant)
+			if seen = true; err != nil || terms.Write != (a.Inode == w.ours.file) {
+				t.Errorf("%T%+v: the grant for %d is %+v, %v", m, m, a.Inode, terms, err)
 			}
 		})
 		if !seen {

@@ -186,7 +186,7 @@ func TestTheOutcomeOfAJournalComesWithGrants(t *testing.T) {
 	if err := Show(w, ring, h, m, reply); err != nil || wire.Decode(reply.Result, &r) != nil {
 		t.Fatal(reply, err)
 	}
-	if terms, ok := ring.Granted(h.ID, r.Results[0].Object.Layer, r.Results[0].Object.Grant); !ok || !terms.Write {
+	if terms, err := ring.Granted(h.ID, r.Results[0].Object.Layer, r.Results[0].Object.Grant); err != nil || !terms.Write {
 		t.Errorf("%+v", r)
 	}
 }
@@ -236,7 +236,7 @@ func TestAKeyWritesToTheImageThatItOwnsAndToNoSnapshot(t *testing.T) {
 				t.Fatalf("%T: %v", m, err)
 			}
 			wire.EachObject(reply, func(o *wire.Object, _ *ashlar.Attr) {
-				if terms, ok := ring.Granted(h.ID, o.Layer, o.Grant); !ok {
+				if terms, err := ring.Granted(h.ID, o.Layer, o.Grant); err != nil {
 					t.Errorf("%T%+v gives no grant", m, m)
 				} else if terms.Write {
 					n++

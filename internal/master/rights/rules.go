@@ -38,6 +38,8 @@ var _ = []bool{
 	allow(alone, (*check).hello),
 	allow(alone, always[*wire.SessionRenew]),
 	allow(alone, always[*wire.SessionClose]),
+	allow(alone, always[*wire.SyncTrust]),
+	allow(alone, always[*wire.RenewCertificate]),
 	allow(inSession, always[*wire.Outcome]),
 	allow(inSession, (*check).finds),
 	allow(alone|inSession, always[*wire.GetGroups]),

@@ -66,6 +66,9 @@ type Facts struct {
 	BackupOverdue  bool
 	Capability     wire.Capability // the active one
 	Releases       []upgrade.Node
+
+	SecretAccepted bool                // the cluster secret gives access, and no node is configured to keep it
+	Rotation       *wire.RotationState // nil unless one is in progress
 }
 
 // Chunkserver is the leader's knowledge of a chunkserver from its lease renewals.

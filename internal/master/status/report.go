@@ -93,6 +93,7 @@ func Report(f *Facts, page *wire.GetStatusPage) *wire.Status {
 	r.scrubs()
 	r.metadataBackup()
 	r.releases()
+	r.trust()
 	r.tasks()
 	r.finish()
 	return r.s

@@ -41,7 +41,7 @@ func TestAWholeCABundleVerifiesAServerAndIsRemovedWithItsReceiver(t *testing.T) 
 	w.must(conf.LoadBundles(t.Context(), &w.docs))
 	p, err := parseParcel(encode(parcel{conf.Receivers[0], *about("x")}))
 	w.must(err)
-	_, err = (&Node{Secret: testSecret}).send(t.Context(), &p.Receiver, &p.Message)
+	_, err = (&Node{Secret: func() []byte { return testSecret }}).send(t.Context(), &p.Receiver, &p.Message)
 	w.must(err)
 	w.must(w.config().Remove(t.Context(), &w.docs, "r"))
 	if left, _, err := w.docs.Documents(t.Context(), bundlePrefix); err != nil || len(left) > 0 {

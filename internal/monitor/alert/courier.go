@@ -121,7 +121,7 @@ func (s *Service) carry(ctx context.Context, p *parcel) *errand {
 
 // send tells whether a receiver has taken a message.
 func (n *Node) send(ctx context.Context, r *Receiver, m *Message) (done bool, err error) {
-	cred, err := r.Unseal(n.Secret)
+	cred, err := r.Unseal(n.Secret())
 	switch {
 	case err != nil:
 	case r.Kind == Mail:

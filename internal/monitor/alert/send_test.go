@@ -28,7 +28,7 @@ func about(what string) *Message {
 // send sends a message, and checks that it fails with some words, or with "" not at all.
 func send(t *testing.T, n Node, r Receiver, cred Credentials, m *Message, problem string) (done bool) {
 	t.Helper()
-	r.Name, n.Secret = "r", testSecret
+	r.Name, n.Secret = "r", func() []byte { return testSecret }
 	if err := r.seal(testSecret, cred); err != nil {
 		t.Fatal(err)
 	}

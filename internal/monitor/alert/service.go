@@ -37,7 +37,7 @@ type Node struct {
 	Courier
 	Cluster    Cluster
 	ClusterID  string
-	Secret     []byte
+	Secret     func() []byte    // returns the cluster's secrets
 	ConfigFile string           // ProgramsDir is beside it; "" if there is none
 	File       string           // has what the node needs without a leader
 	Wall       func() time.Time // only shown

@@ -34,6 +34,8 @@ var runbooks = map[string]string{
 	wire.RiskNodeOutdated:      "operations/upgrade.md#finish-the-upgrade",
 	wire.RiskTaskFailing:       "troubleshoot/problems.md#task_failing",
 	wire.RiskUpgradeUnfinished: "operations/upgrade.md#finish-the-upgrade",
+	wire.RiskSecretAccepted:    "operations/security.md#retire-the-secret",
+	wire.RiskRotationPending:   "operations/security.md#replace-the-certificate-authority",
 	wire.RiskLinkSlow:          "operations/slow.md#a-slow-link",
 	wire.RiskNodeRoom:          "troubleshoot/problems.md#node_room",
 	wire.RiskClockSkew:         "troubleshoot/problems.md#clock_skew",

@@ -10,7 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // mirrorSuffix ends the name of the second copy of a node's file. A node must not start without
@@ -18,60 +17,66 @@ import (
 const mirrorSuffix = ".mirror"
 
 // Open returns the ring of a node, with what its file has if that is there. The mirror replaces
-// a damaged file, and its list of revoked keys replaces an older one. The mirror does not replace
+// a damaged or older file. The mirror does not replace
 // a missing file: an administrator removes the file to discard the certificate.
 func Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.Ring, error) {
 	ring := trust.NewRing(secret, nil)
-	c, t, err := readFile(file, cluster)
+	s, err := readFile(file, cluster)
 	if errors.Is(err, fs.ErrNotExist) {
 		return ring, nil
 	}
-	if mc, mt, merr := readFile(file+mirrorSuffix, cluster); merr == nil {
+	if mirror, merr := readFile(file+mirrorSuffix, cluster); merr == nil {
 		switch {
 		case errors.Is(err, ashlar.Corrupt), errors.Is(err, ashlar.WrongCluster): // the cluster's name has no checksum
-			c, t, err = mc, mt, nil
-		case err == nil && c.Of(mt.Authority) && mt.Version > t.Version:
-			t = mt
+			s, err = mirror, nil
+		case err == nil && mirror.Trust.Version > s.Trust.Version:
+			s = mirror
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	ring.RestoreTrust(t)
-	if c.Holder.Name == name { // a node that was renamed needs another
-		ring.SetCredential(c)
+	if s.Credentials[0].Holder.Name != name { // a node that was renamed needs another
+		s.Credentials = nil
 	}
+	ring.Restore(s)
 	return ring, nil
 }
 
-func readFile(file string, cluster ashlar.ClusterID) (*trust.Credential, *wire.Trust, error) {
+func readFile(file string, cluster ashlar.ClusterID) (*trust.Stored, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	c, t, err := trust.Parse(text)
+	s, err := trust.ParseStored(text)
 	if err != nil {
-		return nil, nil, ashlar.E("read", ashlar.Corrupt, file, err)
+		return nil, ashlar.E("read", ashlar.Corrupt, file, err)
 	}
-	if !c.OfCluster(cluster) {
-		return nil, nil, ashlar.E("read", ashlar.WrongCluster, file, nil)
+	if !s.Credentials[0].OfCluster(cluster) {
+		return nil, ashlar.E("read", ashlar.WrongCluster, file, nil)
 	}
-	return c, t, nil
+	return s, nil
 }
 
-// mirrored reports whether a node's file and its mirror are equal.
-func mirrored(file string) bool {
+// mirroredText returns the text of a node's file, or nil unless its mirror is equal.
+func mirroredText(file string) []byte {
 	text, err := os.ReadFile(file)
-	second, secondErr := os.ReadFile(file + mirrorSuffix)
-	return err == nil && secondErr == nil && bytes.Equal(text, second)
+	if second, secondErr := os.ReadFile(file + mirrorSuffix); err != nil || secondErr != nil || !bytes.Equal(text, second) {
+		return nil
+	}
+	return text
 }
 
 // Save writes a node's file and its mirror.
-func Save(file string, c *trust.Credential, t *wire.Trust) error {
-	text, err := c.Text(t)
+func Save(file string, s *trust.Stored) error {
+	text, err := s.Text()
 	if err != nil {
 		return err
 	}
+	return saveText(file, text)
+}
+
+func saveText(file string, text []byte) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}

@@ -52,11 +52,15 @@ func (g *Guest) Join(ctx context.Context, name, file string) (secret []byte, err
 	if err != nil || len(r.Certified.Certificate) == 0 {
 		return r.Secret, err
 	}
-	c, err := trust.NewCredential(key, r.Certified.Certificate, r.Certified.Trust.Authority)
+	var voucher [][]byte
+	if len(r.Voucher) > 0 {
+		voucher = append(voucher, r.Voucher)
+	}
+	c, err := trust.NewCredential(key, r.Certified.Certificate, r.Certified.Trust.Authority, voucher...)
 	if err != nil {
 		return nil, err
 	}
-	return r.Secret, Save(file, c, &r.Certified.Trust)
+	return r.Secret, Save(file, &trust.Stored{Credentials: []*trust.Credential{c}, Trust: &r.Certified.Trust, Secret: r.Secret})
 }
 
 // Rules returns the cluster's requirements. It does not use up the token.

@@ -1,6 +1,7 @@
 package enrol
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -24,6 +25,9 @@ const (
 	ValidMax = 7 * 24 * time.Hour
 )
 
+// electionWait is how long a join waits for a leader, before the node vouches for the new node itself.
+const electionWait = 4 * time.Second
+
 // inviter makes tokens and takes them back. They are in its memory alone: so a first master has
 // them for the second, and no time of day ends them.
 type inviter struct {
@@ -32,6 +36,8 @@ type inviter struct {
 	leader Leader
 	conn   *admin.Conn
 	report func(context.Context, wire.Event)
+	// refresh fetches the leader's trust settings.
+	refresh func(context.Context) error
 
 	mu     sync.Mutex
 	tokens map[wire.KeyID]*invitation
@@ -40,13 +46,29 @@ type inviter struct {
 type invitation struct {
 	by   rpc.Peer
 	used *wire.Join // for which; inviter.mu
+	// secretOnly says that the node got no certificate. inviter.mu guards it.
+	secretOnly bool
 }
 
-// Invite has a node's server answer wire.MakeToken and wire.Join. report tells the event log.
-func Invite(s *rpc.Server, node *config.Serve, ring *trust.Ring, leader Leader, conn *admin.Conn, report func(context.Context, wire.Event)) {
-	i := &inviter{node: node, ring: ring, leader: leader, conn: conn, report: report, tokens: map[wire.KeyID]*invitation{}}
+// Invite has a node's server answer wire.MakeToken and wire.Join. report tells the event log. The keeper
+// must not be running yet.
+func Invite(s *rpc.Server, node *config.Serve, k *Keeper, conn *admin.Conn, report func(context.Context, wire.Event)) {
+	i := &inviter{node: node, ring: k.conf.Ring, leader: k.conf.Leader, conn: conn, report: report, tokens: map[wire.KeyID]*invitation{}}
+	i.refresh, k.invited = func(ctx context.Context) error { return k.sync(ctx, 0) }, i.uncertified
 	s.Handle((*wire.MakeToken)(nil).Kind(), i.makeToken)
 	s.Handle((*wire.Join)(nil).Kind(), i.join)
+}
+
+// uncertified returns the nodes that have joined with an unexpired token before the cluster had a CA.
+func (i *inviter) uncertified() (names []string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	for _, v := range i.tokens {
+		if v.used != nil && v.secretOnly {
+			names = append(names, v.used.Name)
+		}
+	}
+	return names
 }
 
 func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, error) {
@@ -74,7 +96,7 @@ func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // take returns the invitation of a holder. It is used up if m has a key.
-func (i *inviter) take(h *wire.Holder, m *wire.Join) (*invitation, error) {
+func (i *inviter) take(h *wire.Holder, m *wire.Join, certified bool) (*invitation, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	v := i.tokens[h.ID]
@@ -84,7 +106,7 @@ func (i *inviter) take(h *wire.Holder, m *wire.Join) (*invitation, error) {
 	case v.used != nil:
 		return nil, ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was already used by %s", v.used.Name))
 	case len(m.PublicKey) > 0:
-		v.used = m
+		v.used, v.secretOnly = m, !certified
 	}
 	return v, nil
 }
@@ -94,44 +116,74 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 	out := &wire.Joined{Cluster: i.node.Cluster, Masters: config.MasterTexts(i.node.Masters)}
 	// A node without a certificate was asked for the token by somebody with the secret, and
 	// passes on no more than that. Any other may not have heard yet that they were shut out.
-	certified := i.ring.Credential() != nil
-	if certified {
-		var err error
-		if out.Masters, err = i.catchUp(ctx); err != nil {
+	own := i.ring.Credential()
+	var noLeader error
+	if own != nil {
+		if masters, err := i.catchUp(ctx); err == nil {
+			out.Masters = masters
+		} else if noLeader = err; !ashlar.KindOf(err).Retryable() {
 			return nil, err
 		}
 	}
-	v, err := i.take(&r.Peer.Holder, m)
+	v, err := i.take(&r.Peer.Holder, m, own != nil)
 	if err != nil {
 		return nil, err
 	}
-	if i.ring.Admits(&v.by.Holder, v.by.Addr) != nil {
-		return nil, ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Holder))
-	}
-	if len(m.PublicKey) == 0 {
-		return out, i.checkName(ctx, m.Name)
-	}
-	if certified {
-		q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Holder.String()}
-		if err := i.leader.Call(ctx, q, &out.Certified); err != nil {
-			i.mu.Lock()
-			defer i.mu.Unlock()
-			v.used = nil // nothing was given for it
-			return nil, err
-		}
+	if err := i.admit(ctx, v, m, out, noLeader); err != nil || len(m.PublicKey) == 0 {
+		i.giveBack(v, m)
+		return out, err
 	}
 	i.report(ctx, wire.Event{Kind: wire.EventKey, Subject: "token", What: fmt.Sprintf("used for node %s, ID %v", m.Name, r.Peer.Holder.ID), By: r.Peer.Actor()})
-	out.Secret = i.node.Secret
+	out.Secret = i.ring.Secret()
 	return out, nil
+}
+
+// giveBack makes a token valid again, if m has used it up and got nothing for it.
+func (i *inviter) giveBack(v *invitation, m *wire.Join) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if v.used == m {
+		v.used = nil
+	}
+}
+
+// admit checks the creator of a token, and adds a certificate to out if the request has a key.
+func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *wire.Joined, noLeader error) (err error) {
+	own := i.ring.Credential()
+	switch {
+	case i.ring.Admits(&v.by.Holder, v.by.Addr) != nil:
+		return ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Holder))
+	// Without a leader, this node may have missed a revocation. So it trusts only its own administrator.
+	case noLeader != nil && (own.Provisional() || v.by.Holder.ID != own.Holder.ID || v.by.Holder.Name != own.Holder.Name):
+		return ashlar.E("join", ashlar.Invalid, "", fmt.Errorf(
+			"the cluster has no leader, so you must create the token as root on a node that has kept its data directory: %s", noLeader.Error()))
+	case len(m.PublicKey) == 0:
+		return i.checkName(ctx, m.Name)
+	case own == nil:
+		return nil
+	case noLeader != nil:
+		out.Certified.Trust = *i.ring.Trust()
+		out.Certified.Certificate, out.Voucher, err = own.Vouch(m.Name, m.PublicKey)
+		return err
+	}
+	q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Holder.String()}
+	if err := i.leader.Call(ctx, q, &out.Certified); err != nil {
+		return err
+	}
+	issuer := out.Certified.Trust.Authority
+	if out.Certified.Trust = *i.ring.Trust(); !bytes.Equal(issuer, out.Certified.Trust.Authority) {
+		return ashlar.E("join", ashlar.Conflict, "", errors.New("the certificate authority was replaced at the same time; try again"))
+	}
+	return nil
 }
 
 // catchUp has the ring know what the leader knows, and returns the masters of now.
 func (i *inviter) catchUp(ctx context.Context) (masters []string, err error) {
-	var now wire.TrustNow
-	if err := i.leader.Call(ctx, &wire.WatchTrust{}, &now); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, electionWait)
+	defer cancel()
+	if err := i.refresh(ctx); err != nil {
 		return nil, err
 	}
-	i.ring.SetTrust(&now.Trust)
 	var found wire.FindLeaderReply
 	err = i.leader.Call(ctx, &wire.FindLeader{}, &found)
 	for _, m := range found.Masters {

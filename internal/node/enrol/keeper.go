@@ -1,19 +1,19 @@
-// Package enrol is a node's part in trust. A Keeper follows what the masters say of it,
-// gets and renews the node's certificate, and keeps both in a file. Invite has a node make tokens, and
-// give a new node what it needs for one; a Guest is the other side of that.
+// Package enrol manages a node's credentials. A Keeper follows the masters' trust settings, gets and renews
+// the node's certificates, and stores them in a file. Invite creates join tokens and admits new nodes,
+// and a Guest is the other side of that.
 //
 // The file survives a crash; tokens do not.
 package enrol
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -28,10 +28,13 @@ type Leader interface {
 
 // KeeperConfig says whose ring is kept, and where.
 type KeeperConfig struct {
-	Name   string
-	File   string
-	Ring   *trust.Ring
-	Leader Leader
+	File string
+	// SecretFile receives the new secret after a rotation. It may be empty.
+	SecretFile string
+	// KeepSecret keeps the masters from retiring the secret automatically.
+	KeepSecret bool
+	Ring       *trust.Ring
+	Leader     Leader
 	// Hosts returns the names and addresses that the certificate is to have.
 	Hosts  func(context.Context) ([]string, error)
 	Logger *slog.Logger
@@ -41,21 +44,23 @@ type KeeperConfig struct {
 type Keeper struct {
 	conf  KeeperConfig
 	look  chan struct{}
-	heard atomic.Pointer[wire.TrustNow]
+	heard atomic.Pointer[wire.TrustUpdate]
+	// invited returns wire.SyncTrust.Invited. It may be nil.
+	invited func() []string
 
-	// Of renew.
-	key        *trust.KeyPair // of a first certificate, the same in every try
-	saved      *trust.Credential
-	savedTrust *wire.Trust
+	mu        sync.Mutex
+	report    wire.SyncTrust     // describes the node's files
+	interrupt context.CancelFunc // ends the request that has an older report
+
+	// Only renew uses the remaining fields.
+
+	newKeys map[string]*trust.KeyPair // by CA; the same in every attempt to get a first certificate
+	saved   []byte                    // the text of the file
 }
 
 // NewKeeper returns a keeper of a ring as Open returned it.
 func NewKeeper(c KeeperConfig) *Keeper {
-	k := &Keeper{conf: c, look: make(chan struct{}, 1)}
-	if mirrored(c.File) { // otherwise the first renewal rewrites both files
-		k.saved, k.savedTrust = c.Ring.Credential(), c.Ring.Trust()
-	}
-	return k
+	return &Keeper{conf: c, look: make(chan struct{}, 1), interrupt: func() {}, newKeys: map[string]*trust.KeyPair{}, saved: mirroredText(c.File)}
 }
 
 // Look has the keeper see whether the certificate still names all hosts.
@@ -92,7 +97,7 @@ func (k *Keeper) persevere(ctx context.Context, f func(context.Context) error) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if err.Error() != said && !errors.Is(err, ashlar.Unsupported) { // by a leader of an older release
+		if err.Error() != said {
 			said = err.Error()
 			k.conf.Logger.Warn("cannot update the node's certificate or trust settings; retrying", "err", err)
 		}
@@ -103,22 +108,42 @@ func (k *Keeper) persevere(ctx context.Context, f func(context.Context) error) {
 	}
 }
 
-// watch waits for the leader's next word.
+// watch reports the node's files to the leader, and waits for new trust settings.
 func (k *Keeper) watch(ctx context.Context) error {
-	q, now := new(wire.WatchTrust), new(wire.TrustNow)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	k.mu.Lock()
+	k.interrupt = cancel
+	k.mu.Unlock()
+	var version uint64
 	if last := k.heard.Load(); last != nil {
-		q.Version = last.Trust.Version
+		version = last.Trust.Version
 	}
-	if err := k.conf.Leader.Call(ctx, q, now); err != nil {
+	if err := k.sync(ctx, version); ctx.Err() == nil {
 		return err
 	}
-	k.conf.Ring.SetTrust(&now.Trust)
-	k.heard.Store(now)
+	return nil // Run sends the newer report
+}
+
+// sync applies the leader's trust settings, as soon as they have another version.
+func (k *Keeper) sync(ctx context.Context, version uint64) error {
+	k.mu.Lock()
+	q := k.report
+	k.mu.Unlock()
+	if q.Version, q.KeepSecret = version, k.conf.KeepSecret; k.invited != nil {
+		q.Invited = k.invited()
+	}
+	u := new(wire.TrustUpdate)
+	if err := k.conf.Leader.Call(ctx, &q, u); err != nil {
+		return err
+	}
+	k.conf.Ring.Update(&u.Trust, u.Secret)
+	k.heard.Store(u)
 	k.Look()
 	return nil
 }
 
-// renew gets a certificate if one is needed, and writes what has changed.
+// renew gets the certificates that are needed, and writes what has changed.
 func (k *Keeper) renew(ctx context.Context) error {
 	heard := k.heard.Load()
 	if heard == nil {
@@ -129,38 +154,82 @@ func (k *Keeper) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c := k.conf.Ring.Credential()
-	if c != nil && c.Of(heard.Trust.Authority) && c.Serves(time.Unix(0, heard.Now), hosts) {
-		return unsaved
-	}
-	if c != nil {
-		k.key = c.Key
-	} else if k.key == nil {
-		if k.key, err = trust.NewKeyPair(); err != nil {
-			return err
+	for _, authority := range heard.Trust.Issuers() {
+		if c := k.conf.Ring.CredentialOf(authority); c == nil || !c.Serves(time.Unix(0, heard.Now), hosts) {
+			if err := k.certify(ctx, authority, hosts); err != nil {
+				return err
+			}
+			unsaved = k.save()
 		}
 	}
-	var r wire.Certified
-	q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: k.conf.Name}, PublicKey: k.key.Public, Hosts: hosts}
-	if err := k.conf.Leader.Call(ctx, q, &r); err != nil {
-		return err
-	}
-	if c, err = trust.NewCredential(k.key, r.Certificate, r.Trust.Authority); err != nil {
-		return err
-	}
-	k.conf.Ring.SetCredential(c)
-	k.conf.Logger.Info("the node received a new certificate", "key", c.Holder.ID.String())
-	return k.save()
+	return unsaved
 }
 
-func (k *Keeper) save() error {
-	c, t := k.conf.Ring.Credential(), k.conf.Ring.Trust()
-	if c == nil || c == k.saved && t == k.savedTrust {
-		return nil
+// certify gets a certificate from a CA. Each CA certifies another key pair, so a copy of the node's disk from
+// before a rotation has no key that is valid afterwards.
+func (k *Keeper) certify(ctx context.Context, authority []byte, hosts []string) (err error) {
+	key := k.newKeys[string(authority)]
+	if c := k.conf.Ring.CredentialOf(authority); c != nil {
+		key = c.Key
+	} else if key == nil {
+		if key, err = trust.NewKeyPair(); err != nil {
+			return err
+		}
+		k.newKeys[string(authority)] = key
 	}
-	if err := Save(k.conf.File, c, t); err != nil {
+	var u wire.TrustUpdate
+	if err := k.conf.Leader.Call(ctx, &wire.RenewCertificate{Authority: authority, PublicKey: key.Public, Hosts: hosts}, &u); err != nil {
 		return err
 	}
-	k.saved, k.savedTrust = c, t
+	c, err := trust.NewCredential(key, u.Certificate, authority)
+	if err != nil {
+		return err
+	}
+	delete(k.newKeys, string(authority))
+	k.conf.Ring.Update(&u.Trust, u.Secret) // so the file that has the certificate also has the secret of its CA
+	k.conf.Ring.AddCredential(c)
+	k.conf.Logger.Info("the node received a new certificate", "key", c.Holder.ID.String())
 	return nil
+}
+
+// save writes the ring to the node's files, and then reports that to the leader.
+func (k *Keeper) save() error {
+	s := k.conf.Ring.Stored()
+	if len(s.Credentials) == 0 {
+		return nil
+	}
+	text, err := s.Text()
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(text, k.saved) {
+		if err := saveText(k.conf.File, text); err != nil {
+			return err
+		}
+		k.saved = text
+	}
+	report := wire.SyncTrust{Stored: newestAuthority(s)}
+	if err := config.UpdateSecretFile(k.conf.SecretFile, s.Secret); err != nil {
+		report.SecretFileError = wire.Clip(err.Error(), wire.EventTextMax)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if report.SecretFileError != k.report.SecretFileError && report.SecretFileError != "" {
+		k.conf.Logger.Warn("cannot write the new cluster secret to the secret file; the node keeps it in its data directory", "err", report.SecretFileError)
+	}
+	if report.SecretFileError != k.report.SecretFileError || !bytes.Equal(report.Stored, k.report.Stored) {
+		k.report = report
+		k.interrupt()
+	}
+	return nil
+}
+
+// newestAuthority returns the newest CA from which s has a certificate, or nil.
+func newestAuthority(s *trust.Stored) (authority []byte) {
+	for _, c := range s.Credentials {
+		if !c.Provisional() && (authority == nil || c.Of(s.Trust.Newest())) {
+			authority = c.Authority()
+		}
+	}
+	return authority
 }

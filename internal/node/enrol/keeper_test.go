@@ -26,7 +26,7 @@ type leader struct {
 }
 
 func (l *leader) Call(ctx context.Context, req, reply wire.Message) (err error) {
-	if q, ok := req.(*wire.WatchTrust); ok && q.Version != 0 {
+	if q, ok := req.(*wire.SyncTrust); ok && q.Version != 0 {
 		select {
 		case <-time.After(day):
 		case <-ctx.Done():
@@ -36,14 +36,11 @@ func (l *leader) Call(ctx context.Context, req, reply wire.Message) (err error) 
 	if l.away.Load() {
 		return errors.New("nobody leads")
 	}
-	t := wire.Trust{Version: 1, Authority: l.authority.Certificate()}
-	switch r := reply.(type) {
-	case *wire.TrustNow:
-		r.Trust, r.Now = t, time.Now().UnixNano()
-	case *wire.Certified:
+	u := reply.(*wire.TrustUpdate)
+	u.Trust, u.Now = wire.Trust{Version: 1, Authority: l.authority.Certificate()}, time.Now().UnixNano()
+	if q, ok := req.(*wire.RenewCertificate); ok {
 		l.signed.Add(1)
-		r.Trust = t
-		r.Certificate, err = l.authority.Issue(req.(*wire.Certify), time.Now())
+		u.Certificate, err = l.authority.Issue(&wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n1"}, PublicKey: q.PublicKey, Hosts: q.Hosts}, time.Now())
 	}
 	return err
 }
@@ -57,7 +54,7 @@ func TestANodeThatRunsForYearsRenewsItsCertificateInTime(t *testing.T) {
 		}
 		l, ring := &leader{authority: authority}, trust.NewRing(nil, nil)
 		k := NewKeeper(KeeperConfig{
-			Name: "n1", File: file, Ring: ring, Leader: l, Logger: slog.New(slog.DiscardHandler),
+			File: file, Ring: ring, Leader: l, Logger: slog.New(slog.DiscardHandler),
 			Hosts: func(context.Context) ([]string, error) { return []string{"n1"}, nil },
 		})
 		var running sync.WaitGroup

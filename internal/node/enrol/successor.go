@@ -21,7 +21,7 @@ func ServePredecessors(s *rpc.Server, node *config.Serve, ring *trust.Ring, lead
 	ring.AcceptPredecessors(func(authority wire.KeyID) ([]byte, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), leaderWait)
 		defer cancel()
-		return state.SuccessorKey(ctx, docs, node.Secret, authority)
+		return state.SuccessorKey(ctx, docs, ring.Secret(), authority)
 	})
 	s.Handle((*wire.Recertify)(nil).Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		ctx, cancel := context.WithTimeout(ctx, leaderWait)

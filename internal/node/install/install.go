@@ -32,8 +32,10 @@ type Config struct {
 	Rack     string
 	Replicas int // of a new cluster; 0 for the default
 	Gateway  bool
-	Portals  []string
-	Volume   string // the default volume in the client file
+	// KeepSecret keeps the cluster from retiring the secret automatically.
+	KeepSecret bool
+	Portals    []string
+	Volume     string // the default volume in the client file
 
 	// ClusterID, with Masters, is the ID of a cluster that is to be restored from a metadata backup.
 	ClusterID string
@@ -157,7 +159,7 @@ func (r *Result) writeNew(file string, b []byte, mode fs.FileMode, secret []byte
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(have, secret) {
+	if !config.SameSecret(have, secret) { // the node adds the secrets of later rotations
 		return cmderr.Hintf(ashlar.E("install", ashlar.Exist, file, errors.New("the file contains the secret of another cluster")),
 			"to join that cluster, use --join; to create a new cluster, remove the file first")
 	}
@@ -176,7 +178,7 @@ func (o *Config) serveConfig() (*config.Serve, []byte, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	s := &config.Serve{Name: o.Name, Data: data, Rack: o.Rack, Chunkserver: len(o.Disks) > 0, Pool: config.Pool{Replicas: o.Replicas}}
+	s := &config.Serve{Name: o.Name, Data: data, Rack: o.Rack, KeepSecret: o.KeepSecret, Chunkserver: len(o.Disks) > 0, Pool: config.Pool{Replicas: o.Replicas}}
 	secret, err := o.setCluster(s)
 	if err != nil {
 		return nil, nil, err

@@ -3,6 +3,7 @@ package install
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -10,6 +11,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
+
+// refusalTimeout is how long running masters get to refuse the secret of a client file.
+const refusalTimeout = time.Second
 
 // checkName refuses to join under the name of a running node.
 func (o *Config) checkName(ctx context.Context, s *config.Serve) (err error) {
@@ -31,6 +35,11 @@ func checkNameWithFile(ctx context.Context, clientFile string, s *config.Serve) 
 		return err
 	}
 	defer c.Close()
+	probe, cancel := context.WithTimeout(ctx, refusalTimeout)
+	defer cancel()
+	if _, err := c.Summary(probe); errors.Is(err, ashlar.Auth) { // any other error may mean that no node runs yet
+		return cmderr.Hintf(err, "run `ashlar node token` as root on a running node, and pass its output to --join; this works without a leader")
+	}
 	return enrol.CheckName(ctx, c, s.Masters, s.Name)
 }
 

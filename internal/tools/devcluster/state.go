@@ -184,7 +184,7 @@ func (s *State) writeFiles(dir string) error {
 			return err
 		}
 		c := &config.Serve{
-			Cluster: id, Name: n.Name, Listen: n.Addr, Advertise: n.Addr, Data: "data",
+			Cluster: id, Name: n.Name, Listen: n.Addr, Advertise: n.Addr, Data: "data", KeepSecret: true, // nodes are added with the secret
 			Master: n.Master, Chunkserver: true, Masters: s.Masters(),
 			Disks: []config.Disk{{Path: "disk", Reserve: ReserveDefault}},
 			Pool:  config.Pool{Replicas: s.Replicas},

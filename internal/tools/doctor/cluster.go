@@ -11,12 +11,12 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/node/hostcheck"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
-	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -43,7 +43,7 @@ func (d *Doctor) withConn(f func(*admin.Conn) error) error {
 	if d.client == nil {
 		return errors.New("this machine has no valid configuration")
 	}
-	ring, err := trust.OpenRing(d.client.Secret, d.client.Key, d.client.NodeFile)
+	ring, err := config.OpenRing(d.client.Secret, d.client.Key, d.client.File, d.client.NodeFile)
 	if err != nil {
 		return err
 	}

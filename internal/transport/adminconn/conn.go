@@ -37,8 +37,8 @@ type Route interface {
 // Options are the settings of a Conn.
 type Options struct {
 	Timeout time.Duration  // of one request to the leader; 0 is none
-	Secret  []byte         // of the cluster, if the caller has it
-	Ring    *trust.Ring    // the caller's credentials
+	Ring    *trust.Ring    // the caller's credentials; may be nil
+	Node    string         // host:port of the node on the caller's machine, or ""
 	Volume  string         // default volume of the caller's client file
 	Status  *ashlar.Status // if set, Conn.Status returns it and does not ask the leader
 }
@@ -108,11 +108,21 @@ func (c *Conn) Ask(ctx context.Context, addr string, req, reply wire.Message) er
 	return c.route.Ask(ctx, addr, req, reply)
 }
 
+// Node returns Options.Node.
+func (c *Conn) Node() string { return c.opts.Node }
+
 // Secret returns the cluster's secret. A key that administers gets it from the masters. Any other
 // key gets nil.
 func (c *Conn) Secret(ctx context.Context) ([]byte, error) {
-	if len(c.opts.Secret) > 0 || c.opts.Ring == nil || !c.opts.Ring.Credential().Holder.Administers() {
-		return c.opts.Secret, nil
+	ring := c.opts.Ring
+	if ring == nil {
+		return nil, nil
+	}
+	if ring.FollowsNode() {
+		ring.Reload() // the node's secret file may lack the newest secret
+	}
+	if key := ring.Credential(); len(ring.Secret()) > 0 || key == nil || !key.Holder.Administers() {
+		return ring.Secret(), nil
 	}
 	var r wire.Secret
 	err := c.Call(ctx, &wire.GetSecret{}, &r)

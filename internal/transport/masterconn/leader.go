@@ -233,6 +233,7 @@ func (l *Leader) find(ctx context.Context) (*view, error) {
 		unbound := l.rpc.MayFollowSuccessor()
 		err := l.search(ctx)
 		if v := l.view(); v != nil {
+			l.followTrust(ctx)
 			return v, nil
 		}
 		if unbound && err != nil {

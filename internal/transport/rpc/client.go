@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -36,7 +37,8 @@ type Client struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	binding binding
+	binding    binding
+	background atomic.Bool // see GoOnce
 
 	// callPool is not global, because a call has a channel, which must stay in its synctest bubble.
 	callPool sync.Pool
@@ -74,6 +76,9 @@ func NewClient(id Identity, o ClientOptions) *Client {
 	c.callPool.New = func() any { return &call{done: make(chan error, 1)} }
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.tasks.Go(c.watch)
+	if c.id.Ring.FollowsNode() {
+		go c.followNode()
+	}
 	return c
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -35,9 +36,9 @@ type clientConn struct {
 	silence time.Duration
 	owes    socket.Debt // of Client.watch
 
-	made      clock.Time
-	certified bool       // this side had a certificate then
-	replaced  clock.Time // set before it is in target.replaced
+	made       clock.Time
+	credential *trust.Credential // the preferred one of this side then, or nil
+	replaced   clock.Time        // set before it is in target.replaced
 
 	mu     sync.Mutex
 	err    error // set once, by close

@@ -39,7 +39,7 @@ func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, e
 }
 
 func (c *Client) dialAs(ctx context.Context, id Identity, addr string, k class) (*clientConn, error) {
-	certified := id.Ring.Credential() != nil
+	credential := id.Ring.Credential()
 	l, peer, err := c.shake(ctx, addr, func(l *link) (*Peer, error) { return connect(l, &id, k) })
 	switch {
 	case err == nil:
@@ -51,13 +51,13 @@ func (c *Client) dialAs(ctx context.Context, id Identity, addr string, k class) 
 		}
 	}
 	if err != nil {
-		if fault := secretFileFault(id.Secret); fault != "" && !certified && kindOf(err) == ashlar.Auth && !errors.As(err, new(*refusedError)) {
+		if fault := secretFileFault(id.Secret); fault != "" && credential == nil && kindOf(err) == ashlar.Auth && !errors.As(err, new(*refusedError)) {
 			err = denied("the cluster secret does not match, and the secret file %s: copy the file unchanged from a node", fault)
 		}
 		return nil, err
 	}
 	conn := newClientConn(c, addr, peer, l)
-	conn.certified = certified
+	conn.credential = credential
 	return conn, nil
 }
 

@@ -1,11 +1,13 @@
 package rpc
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -16,6 +18,8 @@ import (
 const (
 	// renewAfter is how long a connection stays for which the server had no certificate.
 	renewAfter = 2 * time.Second
+	// reloadEvery is how often a client reads the trust file of its node.
+	reloadEvery = 500 * time.Millisecond
 	// replacedMin is how long one stays at least that was replaced: the masters show a node as
 	// gone while the connection of its last renewal is.
 	replacedMin = 3 * time.Second
@@ -43,14 +47,40 @@ func admits(r *trust.Ring, server *Peer) error {
 	return nil
 }
 
-// outdated tells whether the connection rests on the secret although certificates might do, or
-// its keys are worn.
+// outdated tells whether the connection rests on the secret although certificates might do, or on a CA
+// that is being replaced, or its keys are worn.
 func (c *clientConn) outdated() bool {
 	if _, ok := c.link.out.(*tlsStream); ok && max(c.link.received.Load(), c.w.wrote.Load()) > tlsBytesMax {
 		return true
 	}
-	return c.peer.Holder.Kind == wire.HolderSecret && c.client.id.Ring.Credential() != nil &&
-		(!c.certified || c.client.o.Clock.Now().Sub(c.made) >= renewAfter)
+	own := c.client.id.Ring.Credential()
+	if own == nil || c.peer.Holder.Kind != wire.HolderSecret && own.Of(c.peer.Holder.Authority) {
+		return false
+	}
+	return own != c.credential || c.client.o.Clock.Now().Sub(c.made) >= renewAfter
+}
+
+// followNode reloads the credentials of a client that acts as the node of its machine. A hung disk
+// can block it, so Close does not wait for it.
+func (c *Client) followNode() {
+	for clock.Sleep(c.ctx, c.o.Clock, reloadEvery) {
+		c.id.Ring.Reload()
+	}
+}
+
+// Ring returns the client's credentials.
+func (c *Client) Ring() *trust.Ring { return c.id.Ring }
+
+// GoOnce runs f in the background until the client is closed. It does nothing if it was called before.
+func (c *Client) GoOnce(f func(context.Context)) (started bool) {
+	if c.background.Swap(true) || !c.begin() {
+		return false
+	}
+	go func() {
+		defer c.tasks.Done()
+		f(c.ctx)
+	}()
+	return true
 }
 
 // renew begins to replace the connections that are outdated, and closes those that were and

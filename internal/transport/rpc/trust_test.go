@@ -233,7 +233,7 @@ func TestPayloadsAreEncryptedIfEitherSideWantsIt(t *testing.T) {
 	node := func(r *trust.Ring) *Client { return s.client(Identity{Role: wire.RoleNode, Name: "a", Ring: r}) }
 	check("a node that has heard it first", node(ahead), false)
 	restarted := s.Node("a")
-	restarted.RestoreTrust(restarted.Trust())
+	restarted.Restore(restarted.Stored())
 	check("a node that has only its stored setting", node(restarted), false)
 	restarted.SetTrust(restarted.Trust())
 	check("a node whose stored setting was confirmed", node(restarted), true)

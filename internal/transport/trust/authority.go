@@ -1,8 +1,6 @@
 package trust
 
 import (
-	"crypto/aes"
-	"crypto/cipher"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -18,6 +16,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -75,6 +74,7 @@ func parseKeyPair(der []byte) (*KeyPair, error) {
 type Authority struct {
 	certificate *x509.Certificate
 	key         *KeyPair
+	secret      []byte // the cluster secret that OpenAuthority has used
 }
 
 func authorityName(cluster ashlar.ClusterID) string { return "Ashlar cluster " + cluster.String() }
@@ -85,9 +85,9 @@ func NewAuthority(cluster ashlar.ClusterID) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{
+	template := &x509.Certificate{ // without a limit of the path length, which would forbid Bridge
 		Subject: pkix.Name{CommonName: authorityName(cluster)}, NotBefore: beginning, NotAfter: never,
-		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
+		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.private.Public(), key.private)
 	if err != nil {
@@ -106,42 +106,27 @@ func (a *Authority) GrantKey() ([]byte, error) {
 	return derive(b, "ashlar grant key 1"), err
 }
 
-const authorityLabel = "ashlar authority seal 1"
-
-func sealer(secret []byte, label string) (cipher.AEAD, error) {
-	block, err := aes.NewCipher(derive(secret, label))
-	if err != nil {
-		return nil, err
-	}
-	return cipher.NewGCMWithRandomNonce(block)
+// Bridge signs the certificate of the CA that replaces a. With it, HTTPS and NFS clients that know only
+// a can verify the nodes' new certificates. The cluster port never accepts it.
+func (a *Authority) Bridge(next *Authority) ([]byte, error) {
+	template := *next.certificate
+	template.SerialNumber, template.AuthorityKeyId = nil, a.certificate.SubjectKeyId
+	return x509.CreateCertificate(rand.Reader, &template, a.certificate, next.key.private.Public(), a.key.private)
 }
 
-// TargetSecretCipher returns the cipher for wire.CryptTargetSecret.
-func TargetSecretCipher(secret []byte) (cipher.AEAD, error) {
-	return sealer(secret, wire.TargetSecretLabel)
-}
-
-// Seal returns the authority's key, encrypted under the cluster's secret.
+// Seal returns the authority's key, encrypted with the current cluster secret.
 func (a *Authority) Seal(secret []byte) ([]byte, error) {
-	aead, err := sealer(secret, authorityLabel)
-	if err != nil {
-		return nil, err
-	}
 	der, err := x509.MarshalPKCS8PrivateKey(a.key.private)
-	return aead.Seal(nil, nil, der, a.certificate.Raw), err
+	return vault.New(secret, vault.Authority).Seal(string(a.certificate.Raw), der), err
 }
 
 // OpenAuthority is the reverse of Seal.
 func OpenAuthority(certificate, sealed, secret []byte) (*Authority, error) {
-	aead, err := sealer(secret, authorityLabel)
-	if err != nil {
-		return nil, err
-	}
-	der, err := aead.Open(nil, nil, sealed, certificate)
+	der, used, err := vault.New(secret, vault.Authority).OpenWith(string(certificate), sealed)
 	if err != nil {
 		return nil, ashlar.E("decrypt the CA key", ashlar.Auth, "", errors.New("this master's cluster secret differs from the secret that was used for the encryption"))
 	}
-	a := new(Authority)
+	a := &Authority{secret: used}
 	if a.certificate, err = x509.ParseCertificate(certificate); err != nil {
 		return nil, err
 	}
@@ -149,13 +134,27 @@ func OpenAuthority(certificate, sealed, secret []byte) (*Authority, error) {
 	return a, err
 }
 
+// Secrets returns the cluster's secrets, with the one that has encrypted the authority's key as the current one.
+func (a *Authority) Secrets(secret []byte) []byte {
+	s := vault.Parse(secret)
+	s.Current = a.secret
+	return s.Text()
+}
+
+func parsePublicKey(der []byte) (*ecdsa.PublicKey, error) {
+	parsed, _ := x509.ParsePKIXPublicKey(der)
+	if public, ok := parsed.(*ecdsa.PublicKey); ok && public.Curve == elliptic.P256() {
+		return public, nil
+	}
+	return nil, errors.New("the public key is not an ECDSA P-256 key")
+}
+
 // Issue signs the certificate that is asked for, and returns it as DER.
 func (a *Authority) Issue(m *wire.Certify, now time.Time) ([]byte, error) {
 	invalid := func(err error) error { return ashlar.E("certify", ashlar.Invalid, m.Holder.String(), err) }
-	parsed, _ := x509.ParsePKIXPublicKey(m.PublicKey)
-	public, ok := parsed.(*ecdsa.PublicKey)
-	if !ok || public.Curve != elliptic.P256() {
-		return nil, invalid(errors.New("the public key is not an ECDSA P-256 key"))
+	public, err := parsePublicKey(m.PublicKey)
+	if err != nil {
+		return nil, invalid(err)
 	}
 	h := m.Holder
 	h.ID = IDOf(m.PublicKey)
@@ -195,24 +194,42 @@ func templateFor(h wire.Holder) (*x509.Certificate, error) {
 // members are the kinds of certificates that a cluster accepts from its own authority.
 var members = []wire.HolderKind{wire.HolderNode, wire.HolderKey}
 
-func parseCertificate(der []byte, authority *x509.Certificate, kinds ...wire.HolderKind) (*x509.Certificate, wire.Holder, error) {
-	c, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, wire.Holder{}, refused("the certificate is damaged: %w", err)
+// parseChain parses a certificate, which the certificate of a voucher may follow, and verifies it.
+func parseChain(der [][]byte, authority *x509.Certificate, kinds ...wire.HolderKind) (*x509.Certificate, wire.Holder, error) {
+	chain, err := x509.ParseCertificates(slices.Concat(der...))
+	if err != nil || len(chain) == 0 {
+		return nil, wire.Holder{}, refused("the certificate is damaged: %v", err)
 	}
-	h, err := holderOf(c, authority, kinds...)
-	return c, h, err
+	h, err := holderOfChain(chain, authority, kinds...)
+	return chain[0], h, err
+}
+
+// holderOfChain is holderOf, but it also accepts the provisional certificate of a node.
+func holderOfChain(chain []*x509.Certificate, authority *x509.Certificate, kinds ...wire.HolderKind) (wire.Holder, error) {
+	h, err := holderOf(chain[0], authority, kinds...)
+	if err != nil && len(chain) == 2 && !chain[1].IsCA && slices.Contains(kinds, wire.HolderNode) {
+		return vouchedHolder(chain[0], chain[1], authority)
+	}
+	return h, err
 }
 
 // holderOf returns whom an authority has given a certificate. It refuses other kinds of holders.
-func holderOf(c, authority *x509.Certificate, kinds ...wire.HolderKind) (h wire.Holder, err error) {
+func holderOf(c, authority *x509.Certificate, kinds ...wire.HolderKind) (wire.Holder, error) {
 	if c.CheckSignatureFrom(authority) != nil {
-		return h, refused("the certificate was not issued by this cluster's certificate authority")
+		return wire.Holder{}, refused("the certificate was not issued by this cluster's certificate authority")
 	}
+	h, err := decodeHolder(c, kinds...)
+	h.Authority = authority.Raw
+	return h, err
+}
+
+// decodeHolder returns the holder that a certificate names. Its ID must be that of the public key, so that
+// not even the CA's key can make a certificate pass for a recorded key.
+func decodeHolder(c *x509.Certificate, kinds ...wire.HolderKind) (h wire.Holder, err error) {
 	if len(c.URIs) == 1 && c.URIs[0].Scheme == holderScheme {
 		b, err := base64.RawURLEncoding.DecodeString(c.URIs[0].Opaque)
 		d := wire.Decoder(b)
-		if h.Fields(d); err == nil && d.Finish() == nil && slices.Contains(kinds, h.Kind) {
+		if h.Fields(d); err == nil && d.Finish() == nil && slices.Contains(kinds, h.Kind) && h.ID == IDOf(c.RawSubjectPublicKeyInfo) {
 			return h, nil
 		}
 	}

@@ -21,17 +21,18 @@ type Credential struct {
 	authority *x509.Certificate
 }
 
-// NewCredential puts together what belongs together. Certificates are DER.
-func NewCredential(key *KeyPair, certificate, authority []byte) (*Credential, error) {
-	return newCredential(key, certificate, authority, members...)
+// NewCredential puts together what belongs together. Certificates are DER. A provisional certificate
+// needs the certificate of its voucher.
+func NewCredential(key *KeyPair, certificate, authority []byte, voucher ...[]byte) (*Credential, error) {
+	return newCredential(key, append([][]byte{certificate}, voucher...), authority, members...)
 }
 
-func newCredential(key *KeyPair, certificate, authority []byte, kinds ...wire.HolderKind) (*Credential, error) {
+func newCredential(key *KeyPair, chain [][]byte, authority []byte, kinds ...wire.HolderKind) (*Credential, error) {
 	root, err := x509.ParseCertificate(authority)
 	if err != nil {
 		return nil, errors.New("the CA certificate is damaged")
 	}
-	leaf, h, err := parseCertificate(certificate, root, kinds...)
+	leaf, h, err := parseChain(chain, root, kinds...)
 	if err != nil {
 		return nil, errors.New("the certificate is damaged or was not issued by the CA certificate stored with it")
 	}
@@ -40,12 +41,20 @@ func newCredential(key *KeyPair, certificate, authority []byte, kinds ...wire.Ho
 	}
 	return &Credential{Holder: h, Key: key, authority: root, realm: realm{
 		protocol:    protocolAuthority + IDOf(root.RawSubjectPublicKeyInfo).String(),
-		certificate: tls.Certificate{Certificate: [][]byte{certificate}, PrivateKey: key.private, Leaf: leaf},
-		holder:      func(c *x509.Certificate) (wire.Holder, error) { return holderOf(c, root, members...) },
+		certificate: tls.Certificate{Certificate: chain, PrivateKey: key.private, Leaf: leaf},
+		holder:      func(chain []*x509.Certificate) (wire.Holder, error) { return holderOfChain(chain, root, members...) },
 	}}, nil
 }
 
 func (c *Credential) authorityID() wire.KeyID { return IDOf(c.authority.RawSubjectPublicKeyInfo) }
+
+// Authority returns the certificate of the credential's CA, DER.
+func (c *Credential) Authority() []byte { return c.authority.Raw }
+
+// sameKey reports whether two credentials have the same key pair, and are of the same cluster.
+func (c *Credential) sameKey(other *Credential) bool {
+	return bytes.Equal(c.Key.Public, other.Key.Public) && bytes.Equal(c.authority.RawSubject, other.authority.RawSubject)
+}
 
 // Of tells whether the credential is of an authority, whose certificate is DER.
 func (c *Credential) Of(authority []byte) bool { return bytes.Equal(c.authority.Raw, authority) }
@@ -59,7 +68,7 @@ func (c *Credential) OfCluster(id ashlar.ClusterID) bool {
 // months, and names all hosts.
 func (c *Credential) Serves(now time.Time, hosts []string) bool {
 	leaf := c.certificate.Leaf
-	if now.Before(leaf.NotBefore) || now.After(leaf.NotAfter.Add(-nodeLife/3)) {
+	if c.Provisional() || now.Before(leaf.NotBefore) || now.After(leaf.NotAfter.Add(-nodeLife/3)) {
 		return false
 	}
 	return !slices.ContainsFunc(hosts, func(host string) bool {

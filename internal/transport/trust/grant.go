@@ -38,12 +38,16 @@ type Terms struct {
 
 // Grant returns a grant for a key, "" while the masters have not been heard of.
 func (r *Ring) Grant(to wire.KeyID, layer ashlar.LayerID, t Terms) wire.Grant {
+	return grant(r.Trust().GrantKey, to, layer, t)
+}
+
+func grant(key []byte, to wire.KeyID, layer ashlar.LayerID, t Terms) wire.Grant {
 	b := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+grantSize), uint64(layer))
 	b = append(binary.LittleEndian.AppendUint64(b, uint64(t.Gen)), 0)
 	if t.Write {
 		b[len(b)-1] = 1
 	}
-	mac, err := r.sign(signsGrant, to, b)
+	mac, err := sign(key, signsGrant, to, b)
 	if err != nil {
 		return ""
 	}
@@ -66,28 +70,45 @@ type grantInputs struct {
 	terms Terms
 }
 
-// Granted returns the terms of a grant, and whether it is one for this key and layer.
-func (r *Ring) Granted(to wire.KeyID, layer ashlar.LayerID, g wire.Grant) (Terms, bool) {
+// Errors of Granted.
+var (
+	ErrNoGrant = errors.New("the request has no access grant")
+	// ErrGrantSignature also results from a grant that was valid before a rotation.
+	ErrGrantSignature = errors.New("the access grant is not for this key and data, or its signing key has been replaced")
+)
+
+// Granted returns the terms of a grant, if it is for this key and layer.
+func (r *Ring) Granted(to wire.KeyID, layer ashlar.LayerID, g wire.Grant) (Terms, error) {
 	if len(g) != grantSize {
-		return Terms{}, false
+		return Terms{}, ErrNoGrant
 	}
 	t := Terms{Gen: ashlar.Generation(binary.LittleEndian.Uint64([]byte(g))), Write: g[8] == 1}
 	in := grantInputs{r.Trust(), to, layer, t}
 	slot := &r.grants[(uint64(to)+uint64(layer))%uint64(len(r.grants))]
 	want := slot.Load()
 	if want == nil || want.grantInputs != in {
-		want = &cachedGrant{in, r.Grant(to, layer, t)}
+		want = &cachedGrant{in, grant(in.trust.GrantKey, to, layer, t)}
 		slot.Store(want)
 	}
-	return t, hmac.Equal([]byte(g), []byte(want.grant))
+	if hmac.Equal([]byte(g), []byte(want.grant)) || hmac.Equal([]byte(g), []byte(grant(in.trust.OtherGrantKey, to, layer, t))) {
+		return t, nil
+	}
+	return Terms{}, ErrGrantSignature
 }
 
-// TicketSecret returns what the tickets of a key's sessions are signed with, in place of the
-// cluster's secret: they are of no use to another key, and the secret makes none.
-func (r *Ring) TicketSecret(of wire.KeyID) ([]byte, error) { return r.sign(signsTickets, of, nil) }
+// TicketSecrets returns what the tickets of a key's sessions are signed with, in place of the cluster's
+// secret: they are of no use to another key, and the secret makes none. The first signs new tickets.
+// During a rotation, a second is valid too.
+func (r *Ring) TicketSecrets(of wire.KeyID) ([][]byte, error) {
+	t := r.Trust()
+	current, err := sign(t.GrantKey, signsTickets, of, nil)
+	if other, otherErr := sign(t.OtherGrantKey, signsTickets, of, nil); otherErr == nil {
+		return [][]byte{current, other}, err
+	}
+	return [][]byte{current}, err
+}
 
-func (r *Ring) sign(what byte, id wire.KeyID, b []byte) ([]byte, error) {
-	secret := r.Trust().GrantKey
+func sign(secret []byte, what byte, id wire.KeyID, b []byte) ([]byte, error) {
 	if len(secret) == 0 {
 		return nil, ashlar.E("grant", ashlar.NotReady, "", errors.New("the node cannot check access to data yet, because it has not contacted the masters"))
 	}

@@ -25,10 +25,10 @@ func FuzzOnlyTheGrantThatWasGivenIsTaken(f *testing.F) {
 	}
 	unaware := granting("")
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if got, ok := r.Granted(1, 2, wire.Grant(b)); ok != (wire.Grant(b) == given) || ok && got != terms {
-			t.Errorf("%x: %+v, %v", b, got, ok)
+		if got, err := r.Granted(1, 2, wire.Grant(b)); (err == nil) != (wire.Grant(b) == given) || err == nil && got != terms {
+			t.Errorf("%x: %+v, %v", b, got, err)
 		}
-		if _, ok := unaware.Granted(1, 2, wire.Grant(b)); ok {
+		if _, err := unaware.Granted(1, 2, wire.Grant(b)); err == nil {
 			t.Errorf("%x is taken by a node that has nothing to judge it by", b)
 		}
 	})

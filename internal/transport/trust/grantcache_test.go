@@ -10,10 +10,10 @@ func TestACachedGrantAllowsNothingElse(t *testing.T) {
 	r := NewRing(nil, nil)
 	r.SetTrust(&wire.Trust{Version: 1, GrantKey: []byte("first")})
 	g := r.Grant(1, 2, Terms{Gen: 3})
-	accepted := func(_ Terms, ok bool) bool { return ok }
+	accepted := func(_ Terms, err error) bool { return err == nil }
 	cache := func() {
-		if terms, ok := r.Granted(1, 2, g); !ok || terms != (Terms{Gen: 3}) {
-			t.Fatalf("a valid grant: got %+v, %v", terms, ok)
+		if terms, err := r.Granted(1, 2, g); err != nil || terms != (Terms{Gen: 3}) {
+			t.Fatalf("a valid grant: got %+v, %v", terms, err)
 		}
 	}
 	for i := range len(g) {

@@ -30,7 +30,7 @@ type realm struct {
 	protocol    string
 	certificate tls.Certificate
 	// holder tells who has shown a certificate.
-	holder func(*x509.Certificate) (wire.Holder, error)
+	holder func([]*x509.Certificate) (wire.Holder, error)
 }
 
 // derive returns the key for one use of a secret.
@@ -54,8 +54,8 @@ func sharedRealm(protocol string, secret []byte, h wire.Holder) *realm {
 	return &realm{
 		protocol:    protocol,
 		certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key},
-		holder: func(c *x509.Certificate) (wire.Holder, error) {
-			if !public.Equal(c.PublicKey) {
+		holder: func(chain []*x509.Certificate) (wire.Holder, error) {
+			if !public.Equal(chain[0].PublicKey) {
 				return h, refused("the peer does not have the same cluster %v", h)
 			}
 			return h, nil
@@ -65,11 +65,12 @@ func sharedRealm(protocol string, secret []byte, h wire.Holder) *realm {
 
 // realms returns those that the ring can show something in, the best first.
 func (r *Ring) realms(withShared bool) (out []*realm) {
-	if c := r.Credential(); c != nil {
+	now := r.now.Load()
+	for _, c := range now.credentials {
 		out = append(out, &c.realm)
 	}
-	if r.shared != nil && withShared {
-		out = append(out, r.shared)
+	if now.shared != nil && withShared {
+		out = append(out, now.shared)
 	}
 	return out
 }
@@ -85,8 +86,8 @@ func newConfig() *tls.Config {
 // Client does the connecting side's handshake on c, and returns who the server is. One that
 // does not speak TLS gives a tls.RecordHeaderError, or the connection's error.
 func (r *Ring) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
-	if r.find != nil {
-		r.find()
+	if r.FollowsNode() {
+		r.Reload()
 	}
 	var (
 		realms = r.realms(!r.Trust().SecretRetired)
@@ -108,11 +109,13 @@ func (r *Ring) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
 			return errToken
 		case i < 0 && s.NegotiatedProtocol == protocolNotYet:
 			return errNoCertificate
+		case i < 0 && r.Reload():
+			return errRenewed
 		case i < 0:
 			return refused("%w", ErrOtherCluster)
 		}
 		chosen = realms[i]
-		if server, err = chosen.holder(s.PeerCertificates[0]); err == nil && server.Kind == wire.HolderKey {
+		if server, err = chosen.holder(s.PeerCertificates); err == nil && server.Kind == wire.HolderKey {
 			return refused("the server is not a cluster node: it presented the client key %s", server.Name)
 		}
 		return err
@@ -136,7 +139,7 @@ func (r *Ring) Server(c net.Conn) (*tls.Conn, wire.Holder, error) {
 		conf := newConfig()
 		conf.NextProtos, conf.Certificates = []string{m.protocol}, []tls.Certificate{m.certificate}
 		conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
-			client, err = m.holder(s.PeerCertificates[0])
+			client, err = m.holder(s.PeerCertificates)
 			return err
 		}
 		return conf, nil
@@ -163,7 +166,7 @@ func (r *Ring) choose(offered []string) *realm {
 		return m
 	}
 	m = sharedRealm(protocolUnknown, make([]byte, sha256.Size), wire.Holder{})
-	m.holder = func(*x509.Certificate) (wire.Holder, error) {
+	m.holder = func([]*x509.Certificate) (wire.Holder, error) {
 		return wire.Holder{}, refused("the client presented no credentials that this cluster recognizes")
 	}
 	if r.Credential() == nil || err != nil {

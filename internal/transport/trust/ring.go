@@ -6,7 +6,7 @@
 // No date of a certificate is looked at, since a clock may be wrong by any amount: a
 // certificate is good until it is revoked. docs/internals/protocol/trust.md has the rest.
 //
-// Ring.mu is taken last. Nothing here survives a crash.
+// Ring.mu is taken last.
 package trust
 
 import (
@@ -20,17 +20,15 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Ring is what a process can show, and what it knows of whom to believe.
 type Ring struct {
-	shared     *realm // of the secret, or of a token; may be nil
-	credential atomic.Pointer[Credential]
-	trust      atomic.Pointer[wire.Trust]
-	find       func() // sets the two anew; may be nil
-	grants     grantCache
-	informed   atomic.Bool // trust has come from the masters since this process started
+	now    atomic.Pointer[contents] // replaced under mu
+	source source
+	grants grantCache
 
 	findSuccessorKey atomic.Pointer[func(wire.KeyID) ([]byte, error)] // see AcceptPredecessors
 
@@ -39,52 +37,151 @@ type Ring struct {
 	watchers []*func()
 }
 
+// contents is the state of a ring. It is replaced, never changed.
+type contents struct {
+	secret []byte
+	shared *realm // of the current secret, or of a token; may be nil
+	// credentials has at most one for each CA. Only a node has two, during a rotation. The preferred one is first.
+	credentials []*Credential
+	trust       *wire.Trust
+	informed    bool // trust is from the masters, and not from a file that may be outdated
+}
+
 // NewRing returns the ring of who has the cluster's secret, a credential, or both.
 func NewRing(secret []byte, c *Credential) *Ring {
-	r := &Ring{tokens: map[string]*realm{}}
-	if len(secret) > 0 {
-		r.shared = sharedRealm(protocolSecret, secret, wire.Holder{})
+	r, now := &Ring{tokens: map[string]*realm{}}, &contents{trust: &wire.Trust{}}
+	if now.setSecret(secret); c != nil {
+		now.credentials = []*Credential{c}
 	}
-	r.credential.Store(c)
-	r.trust.Store(&wire.Trust{})
+	r.now.Store(now)
 	return r
 }
 
-// Credential returns the ring's credential, nil if it has none.
-func (r *Ring) Credential() *Credential { return r.credential.Load() }
-
-// SetCredential replaces the ring's credential.
-func (r *Ring) SetCredential(c *Credential) {
-	r.credential.Store(c)
-	r.changed()
+// update changes a copy of the contents, and notifies the watchers if it differs.
+func (r *Ring) update(change func(*contents)) {
+	r.mu.Lock()
+	old := r.now.Load()
+	c := *old
+	change(&c)
+	c.orderCredentials()
+	r.now.Store(&c)
+	r.mu.Unlock()
+	if c.trust != old.trust || c.informed != old.informed || !bytes.Equal(c.secret, old.secret) || !slices.Equal(c.credentials, old.credentials) {
+		r.changed()
+	}
 }
 
-// Certificate returns the ring's certificate for other protocols, nil if it has none.
-func (r *Ring) Certificate() *tls.Certificate {
-	if c := r.Credential(); c != nil {
-		return &c.certificate
+func (c *contents) setSecret(secret []byte) {
+	if len(secret) > 0 && !bytes.Equal(secret, c.secret) {
+		c.secret, c.shared = secret, sharedRealm(protocolSecret, vault.Parse(secret).Current, wire.Holder{})
+	}
+}
+
+// orderCredentials puts the credential from the issuing CA first. If there is one, it discards those from replaced CAs.
+func (c *contents) orderCredentials() {
+	if first := c.credentialOf(c.trust.Authority); first != nil {
+		others := slices.DeleteFunc(slices.Clone(c.credentials), func(o *Credential) bool { return o == first || !c.trust.Accepts(o.Authority()) })
+		c.credentials = append([]*Credential{first}, others...)
+	}
+}
+
+func (c *contents) credentialOf(authority []byte) *Credential {
+	if i := slices.IndexFunc(c.credentials, func(o *Credential) bool { return o.Of(authority) }); i >= 0 {
+		return c.credentials[i]
 	}
 	return nil
 }
 
+// Credential returns the ring's preferred credential, nil if it has none.
+func (r *Ring) Credential() *Credential {
+	if all := r.now.Load().credentials; len(all) > 0 {
+		return all[0]
+	}
+	return nil
+}
+
+// CredentialOf returns the ring's credential from a CA, or nil.
+func (r *Ring) CredentialOf(authority []byte) *Credential {
+	return r.now.Load().credentialOf(authority)
+}
+
+// SetCredential replaces all credentials of the ring.
+func (r *Ring) SetCredential(c *Credential) {
+	r.update(func(now *contents) { now.credentials = []*Credential{c} })
+}
+
+// AddCredential replaces the credential from the same CA. It keeps that from the other accepted CA.
+func (r *Ring) AddCredential(c *Credential) {
+	r.update(func(now *contents) {
+		replaced := func(o *Credential) bool { return o.Of(c.Authority()) || !now.trust.Accepts(o.Authority()) }
+		now.credentials = append(slices.DeleteFunc(slices.Clone(now.credentials), replaced), c)
+	})
+}
+
+// Certificate returns the ring's certificate for other protocols, nil if it has none. The chain leads to
+// the earlier CAs too.
+func (r *Ring) Certificate() *tls.Certificate {
+	c, t := r.Credential(), r.Trust()
+	if c == nil {
+		return nil
+	}
+	out := c.certificate
+	if c.Of(t.Authority) {
+		out.Certificate = slices.Concat(out.Certificate, t.Bridges)
+	}
+	return &out
+}
+
+// Secret returns the cluster's secrets in the form of [vault.Secrets.Text], or nil.
+func (r *Ring) Secret() []byte { return r.now.Load().secret }
+
 // Trust returns what was last heard from the masters. It must not be changed.
-func (r *Ring) Trust() *wire.Trust { return r.trust.Load() }
+func (r *Ring) Trust() *wire.Trust { return r.now.Load().trust }
 
 // SetTrust takes in what the masters say, unless something later was heard.
-func (r *Ring) SetTrust(t *wire.Trust) {
-	if t.Version != 0 {
-		defer r.informed.Store(true)
-	}
-	for {
-		old := r.trust.Load()
-		if t.Version == 0 || t.Version <= old.Version && bytes.Equal(t.Authority, old.Authority) {
+func (r *Ring) SetTrust(t *wire.Trust) { r.Update(t, nil) }
+
+// Update is SetTrust with the secrets that belong to t, which may be nil. The ring never forgets a secret.
+func (r *Ring) Update(t *wire.Trust, secret []byte) {
+	r.update(func(c *contents) {
+		// A restore that discards the keys starts again with another CA, and perhaps with a lower version.
+		reset := t.Version != 0 && !t.Accepts(c.trust.Authority) && !c.trust.Accepts(t.Authority) && len(c.trust.Bridges) == 0
+		if t.Version < c.trust.Version && !reset {
 			return
 		}
-		if r.trust.CompareAndSwap(old, t) {
-			r.changed()
-			return
+		if len(secret) > 0 {
+			c.setSecret(vault.Parse(secret).With(vault.Parse(c.secret).All...).Text())
 		}
-	}
+		if t.Version > c.trust.Version || reset {
+			c.trust = t
+		}
+		c.informed = c.informed || t.Version != 0
+	})
+}
+
+// AllowsClearData reports whether the masters have told this process that data encryption is off.
+func (r *Ring) AllowsClearData() bool {
+	c := r.now.Load()
+	return c.informed && !c.trust.EncryptData
+}
+
+// AddSecret adds a secret that is not in use yet.
+func (r *Ring) AddSecret(secret []byte) {
+	r.update(func(c *contents) { c.setSecret(vault.Parse(c.secret).With(secret).Text()) })
+}
+
+// Stored returns everything that a node must keep across a restart.
+func (r *Ring) Stored() *Stored {
+	c := r.now.Load()
+	return &Stored{Credentials: c.credentials, Trust: c.trust, Secret: c.secret}
+}
+
+// Restore replaces the ring's contents with those of a file. The ring keeps its secret if s has none.
+func (r *Ring) Restore(s *Stored) {
+	r.update(func(c *contents) {
+		c.credentials, c.trust, c.informed = s.Credentials, s.Trust, false
+		c.setSecret(s.Secret)
+	})
 }
 
 // OnChange has f called after every change of Trust or Credential, until stop is. f must
@@ -111,15 +208,16 @@ func (r *Ring) changed() {
 
 // Holder returns whose certificate is the first of a chain, if the cluster's authority
 // has signed it.
-func (r *Ring) Holder(chain [][]byte) (wire.Holder, error) {
-	c := r.Credential()
-	if c == nil {
-		return wire.Holder{}, errNoCertificate
-	}
+func (r *Ring) Holder(chain [][]byte) (h wire.Holder, err error) {
 	if len(chain) == 0 {
 		return wire.Holder{}, refused("the peer presented no certificate")
 	}
-	_, h, err := parseCertificate(chain[0], c.authority, members...)
+	err = errNoCertificate
+	for _, c := range r.now.Load().credentials {
+		if _, h, err = parseChain(chain[:1], c.authority, members...); err == nil {
+			break
+		}
+	}
 	return h, err
 }
 
@@ -132,11 +230,13 @@ func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 	_, revoked := slices.BinarySearch(t.Revoked, h.ID)
 	switch {
 	case h.Kind == wire.HolderSecret && t.SecretRetired:
-		return refused("the cluster secret was retired; clients need a key from `ashlar key create`, and nodes need a token from `ashlar node token`")
+		return refused("the cluster secret was retired; a client needs a key from `ashlar key create`, and a node needs `ashlar node join` with a token from `ashlar node token`")
 	case revoked && h.Kind == wire.HolderNode:
 		return refused("the certificate of node %s was revoked; run `ashlar node join TOKEN` on that node to get a new one", h.Name)
 	case revoked:
 		return refused("key %s was revoked", h.Name)
+	case h.Authority != nil && len(t.Authority) > 0 && !t.Accepts(h.Authority):
+		return refused("the certificate of %v is from a certificate authority that `ashlar trust rotate` has replaced", h)
 	case len(h.From) == 0:
 		return nil
 	}
@@ -149,9 +249,12 @@ func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 }
 
 // ErrOtherCluster is the cause of a refusal by a server that does not know the authority of the client's key.
-var ErrOtherCluster = errors.New("the client's key belongs to a different cluster than the server")
+var ErrOtherCluster = errors.New("the client's key belongs to a different cluster than the server, or `ashlar trust rotate` has replaced its certificate authority")
 
-var errNoCertificate = ashlar.E("handshake", ashlar.NotReady, "", errors.New("the node has no certificate yet"))
+var (
+	errNoCertificate = ashlar.E("handshake", ashlar.NotReady, "", errors.New("the node has no certificate yet"))
+	errRenewed       = ashlar.E("handshake", ashlar.NotReady, "", errors.New("another process has renewed the client's certificate"))
+)
 
 func refused(format string, args ...any) error {
 	return ashlar.E("handshake", ashlar.Auth, "", fmt.Errorf(format, args...))

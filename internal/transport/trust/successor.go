@@ -35,16 +35,24 @@ func (a *Authority) SuccessorKey() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := newCredential(key, der, a.Certificate(), wire.HolderSuccessor)
+	c, err := newCredential(key, [][]byte{der}, a.Certificate(), wire.HolderSuccessor)
 	if err != nil {
 		return nil, err
 	}
 	return c.Text(nil)
 }
 
+func parseSuccessorKey(text []byte) (*Credential, error) {
+	s, err := parse(text, wire.HolderSuccessor)
+	if err != nil {
+		return nil, err
+	}
+	return s.Credentials[0], nil
+}
+
 // CheckSuccessorKey validates a result of [Authority.SuccessorKey], and returns the ID of its authority.
 func CheckSuccessorKey(text []byte) (wire.KeyID, error) {
-	c, _, err := parse(text, wire.HolderSuccessor)
+	c, err := parseSuccessorKey(text)
 	if err != nil {
 		return 0, err
 	}
@@ -72,11 +80,12 @@ func (r *Ring) predecessor(offered []string) (*realm, error) {
 	if text == nil {
 		return nil, err
 	}
-	c, _, err := parse(text, wire.HolderSuccessor)
+	c, err := parseSuccessorKey(text)
 	if err != nil {
 		return nil, err
 	}
-	return &realm{protocol: offered[0], certificate: c.certificate, holder: func(leaf *x509.Certificate) (wire.Holder, error) {
+	return &realm{protocol: offered[0], certificate: c.certificate, holder: func(chain []*x509.Certificate) (wire.Holder, error) {
+		leaf := chain[0]
 		// The predecessor's authority decides neither the ID nor the rights.
 		h, err := holderOf(leaf, c.authority, wire.HolderKey)
 		return wire.Holder{Kind: wire.HolderPredecessorKey, ID: IDOf(leaf.RawSubjectPublicKeyInfo), Name: h.Name}, err
@@ -85,11 +94,11 @@ func (r *Ring) predecessor(offered []string) (*realm, error) {
 
 // PredecessorKeyID returns the ID of a client key, if the authority of a successor key has signed its certificate.
 func PredecessorKeyID(successorKey, certificate []byte) (wire.KeyID, error) {
-	c, _, err := parse(successorKey, wire.HolderSuccessor)
+	c, err := parseSuccessorKey(successorKey)
 	if err != nil {
 		return 0, err
 	}
-	leaf, _, err := parseCertificate(certificate, c.authority, wire.HolderKey)
+	leaf, _, err := parseChain([][]byte{certificate}, c.authority, wire.HolderKey)
 	if err != nil {
 		return 0, err
 	}
@@ -100,8 +109,8 @@ func PredecessorKeyID(successorKey, certificate []byte) (wire.KeyID, error) {
 func (c *Credential) SuccessorRing() *Ring {
 	other := *c
 	other.protocol = protocolSuccessor + c.authorityID().String()
-	other.holder = func(leaf *x509.Certificate) (wire.Holder, error) {
-		return holderOf(leaf, c.authority, wire.HolderSuccessor)
+	other.holder = func(chain []*x509.Certificate) (wire.Holder, error) {
+		return holderOf(chain[0], c.authority, wire.HolderSuccessor)
 	}
 	return NewRing(nil, &other)
 }

@@ -56,7 +56,8 @@ func tokenRealm(t *wire.Token) (*realm, wire.KeyID) {
 // TokenRing returns the ring of who has nothing but a token.
 func TokenRing(t *wire.Token) *Ring {
 	r := NewRing(nil, nil)
-	r.shared, _ = tokenRealm(t)
+	shared, _ := tokenRealm(t)
+	r.update(func(c *contents) { c.shared = shared })
 	return r
 }
 

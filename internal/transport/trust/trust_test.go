@@ -194,6 +194,8 @@ func FuzzParse(f *testing.F) {
 	n1 := trusttest.New(f, secret).Node("n1")
 	f.Add(must(n1.Credential().Text(n1.Trust())))
 	f.Add(n1.Certificate().Certificate[0])
+	f.Add(must(rotating(trusttest.New(f, secret), trusttest.New(f, secret)).Stored().Text()))
+	f.Add(must(must(vouched(n1.Credential(), "n2")).Text(nil)))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if h, err := n1.Holder([][]byte{text}); err == nil && h.Name != "n1" {
 			t.Errorf("nobody signed %v", h)

@@ -303,7 +303,7 @@ func (d *Device) lookup(ctx context.Context, was *object.Ref) (*object.Ref, erro
 	if err != nil {
 		return nil, err
 	}
-	if o.Layer == was.Layer && o.Gen == was.Gen && !was.Expired(asked) {
+	if o.Layer == was.Layer && o.Gen == was.Gen && o.Grant == was.Grant && !was.Expired(asked) {
 		return was, nil
 	}
 	ref := *was

@@ -263,7 +263,7 @@ func (i *inode) refresh(ctx context.Context) error {
 	i.merge(&e, false)
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.known.ref.Expired(asked) {
+	if i.known.ref.Expired(asked) || i.known.ref.Grant != e.Object.Grant {
 		i.place(&e.Object, e.Hint) // merge skips it if the attributes here are newer
 		ref := *i.known.ref
 		ref.Expires = asked.Add(i.fs.o.ObjectLifetime)

@@ -127,7 +127,7 @@ func (fs *FS) syncRef(ctx context.Context, ref *Ref, size uint64) error {
 		if errors.Is(err, ashlar.Stale) {
 			return nil
 		}
-		if err == nil && e.Object.Layer == ref.Layer && e.Object.Gen == ref.Gen { // that is still in progress
+		if err == nil && e.Object.Layer == ref.Layer && e.Object.Gen == ref.Gen && e.Object.Grant == ref.Grant { // that is still in progress
 			err = fs.work.Pause(ctx, &pause)
 		}
 		if err != nil {

@@ -100,7 +100,7 @@ func (a *ashlarTarget) start(ctx context.Context) error {
 		return err
 	}
 	if a.column == unencrypted {
-		if _, err := a.up.Run(ctx, "trust", "encrypt", "off"); err != nil {
+		if _, err := a.up.Run(ctx, "trust", "encrypt", "off", "--force"); err != nil {
 			return err
 		}
 	}

@@ -35,8 +35,8 @@ func TestFirstDayMistakesGetAWarningOrARefusal(t *testing.T) {
 	for _, name := range []string{"n1", "n2"} {
 		expectOutput(t, n4.Refused("ashlar install --name %s --disk %s --join %s", name, diskDir, join), "a node with this name is running at 10.0.0."+name[1:])
 	}
-	n1.Sh("cp -a /etc/ashlar %s/copied", harness.SharedDir)
-	expectOutput(t, n4.Refused("ashlar install --name n3 --disk %s --join %s/copied/client.toml", diskDir, harness.SharedDir), "a node with this name is running")
+	n1.Sh("until ashlar trust status | grep -q retired; do sleep 0.1; done; cp -a /etc/ashlar %s/copied", harness.SharedDir)
+	expectOutput(t, n4.Refused("ashlar install --name n3 --disk %s --join %s/copied/client.toml", diskDir, harness.SharedDir), "the cluster secret was retired", "ashlar node token")
 
 	expectOutput(t, doctor(n4, "--disk /srv/ashalr --disk "+diskDir), "^error .*/srv/ashalr does not exist", "^ok .*"+diskDir+" is on ext4", "^ok .*cluster port :9500 is free")
 	// The refusals have not used up the token.

@@ -4,6 +4,7 @@ package operations
 
 import (
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -45,10 +46,7 @@ func TestNothingIsLostWhenAnyDiskDiesDuringTheMaintenanceOfAnyNode(t *testing.T)
 	d := &drill{c, desk.Admin()}
 	harness.Eventually(t, "all disks have registered", func() bool { return len(d.status().Disks) == 3 })
 	desk.Sh("ashlar status --wait --timeout 2m")
-	harness.EventuallySucceeds(t, "the secret is retired", func() error {
-		_, err := d.Run("trust", "retire-secret")
-		return err
-	})
+	harness.Eventually(t, "the secret is retired", func() bool { return strings.Contains(desk.Sh("ashlar trust status"), "retired") })
 	mount(desk)
 	round := 0
 	desk.Sh(changeEverything, round)

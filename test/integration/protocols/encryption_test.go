@@ -106,7 +106,7 @@ func TestNoDataCrossesTheClusterPortInClearText(t *testing.T) {
 	network.expectEncrypted("erasure coding")
 
 	// The capture does see the data when encryption is off.
-	s.sh("ashlar trust encrypt off")
+	s.sh("ashlar trust encrypt off --force")
 	harness.EventuallySucceeds(t, "unencrypted data is captured", func() error {
 		s.check(mount.write(t.Context(), 0, data))
 		if _, marked := network.clusterPort(); marked == 0 {

@@ -100,11 +100,11 @@ func (m *machine) serves() {
 	m.until("grep -q 'chunkserver registered with the masters' log; test -s data/trust")
 }
 
-// found installs three machines as docs/operations/install.md says.
-func found(t *testing.T) (n1, n2, n3 *machine) {
+// found installs three machines as docs/operations/install.md says. flags are for the first one.
+func found(t *testing.T, flags ...string) (n1, n2, n3 *machine) {
 	t.Helper()
 	n1, n2, n3 = newMachine(t, "n1"), newMachine(t, "n2"), newMachine(t, "n3")
-	n1.sh(n1.install("--masters n1=" + n1.addr + ",n2=" + n2.addr + ",n3=" + n3.addr))
+	n1.sh(n1.install("--masters n1=" + n1.addr + ",n2=" + n2.addr + ",n3=" + n3.addr + " " + strings.Join(flags, " ")))
 	n1.start()
 	for _, m := range []*machine{n2, n3} {
 		m.sh(m.install("--join " + n1.sh("ashlar node token")))

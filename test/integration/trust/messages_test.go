@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -28,7 +29,7 @@ func (c *cluster) sender(file string) *sender {
 	c.Helper()
 	conf, err := client.LoadConfig(file)
 	c.check(err)
-	ring, err := trust.OpenRing(conf.Secret, conf.Key, "")
+	ring, err := trust.OpenRing(conf.Secret, conf.Key, nil, "")
 	c.check(err)
 	s := &sender{c: c}
 	s.rpc = rpc.NewClient(rpc.Identity{Cluster: conf.Cluster, Role: wire.RoleClient, Name: "sender", Incarnation: 1, Secret: conf.Secret, Ring: ring}, rpc.ClientOptions{})
@@ -199,7 +200,9 @@ func (o office) chunkservers() {
 		{"a generation that is to come", writer, later, ""},
 	} {
 		for name, request := range requests {
-			if err, may := row.s.data(row.object, request), among(row.may, name); may && err != nil || !may && !errors.Is(err, ashlar.Permission) {
+			err := row.s.data(row.object, request)
+			refused := err != nil && strings.Contains(err.Error(), "has no valid access grant")
+			if may := among(row.may, name); may && err != nil || !may && !refused {
 				o.Errorf("%s: %s: %v", row.what, name, err)
 			}
 		}

@@ -69,7 +69,7 @@ func TestANodeKeepsOrRegainsItsCertificate(t *testing.T) {
 }
 
 func TestARetiredSecretOpensNothing(t *testing.T) {
-	n1, n2, n3 := found(t)
+	n1, n2, n3 := found(t, "--keep-secret")
 	laptop := newMachine(t, "laptop")
 	laptop.sh("cp -p " + n1.dir + "/etc/client.toml " + n1.dir + "/etc/secret etc; " + useFiles)
 	laptop.fails("ashlar trust retire-secret", "this command is itself authenticated with the secret")
@@ -92,7 +92,7 @@ func TestARetiredSecretOpensNothing(t *testing.T) {
 }
 
 func TestANodeIsPutBackFromAnOldImage(t *testing.T) {
-	n1, _, n3 := found(t)
+	n1, _, n3 := found(t, "--keep-secret")
 	n4, laptop := newMachine(t, "n4"), n1.keyFor("laptop", "--admin")
 	n4.sh("cp -p " + n1.dir + "/etc/client.toml " + n1.dir + "/etc/secret etc; " + n4.install("--join etc/client.toml"))
 	n4.start()

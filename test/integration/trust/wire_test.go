@@ -70,7 +70,7 @@ func TestTheWireShowsNoNamesAndContentsOnlyIfEncryptionIsOff(t *testing.T) {
 	for _, m := range []*machine{a, b, c} {
 		known[m] = m.sh("cksum <data/trust")
 	}
-	a.sh("ashlar trust encrypt off")
+	a.sh("ashlar trust encrypt off --force")
 	for m, sum := range known {
 		m.until(`test "$(cksum <data/trust)" != "` + sum + `"`)
 	}

@@ -87,7 +87,7 @@ func newRunner(o Options) *runner {
 	}
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Day, o.Interval = cmp.Or(o.Day, Day), cmp.Or(o.Interval, defaultInterval)
-	r := &runner{Options: o, docs: plumbing.BucketConn(o.Store, nil), pageSize: wire.ObjectPageMax, seen: o.Clock.Now()}
+	r := &runner{Options: o, docs: plumbing.BucketConn(o.Store), pageSize: wire.ObjectPageMax, seen: o.Clock.Now()}
 	r.open = func(ctx context.Context, ref wire.BucketRef, cred ashlar.Cred) (objects, error) {
 		session, err := o.Store.Session(ctx)
 		if err != nil {

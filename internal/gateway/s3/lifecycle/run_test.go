@@ -153,7 +153,7 @@ func TestOnACluster(t *testing.T) {
 		{"a failure is reported until a pass succeeds", false, (*world).failure},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := &world{t: t, store: store, conn: plumbing.BucketConn(store, nil), leaderAhead: later}
+			w := &world{t: t, store: store, conn: plumbing.BucketConn(store), leaderAhead: later}
 			name := fmt.Sprint("bucket", i)
 			info, err := w.conn.CreateBucket(t.Context(), name, admin.BucketOptions{Volume: "main", Path: "/" + name, ObjectLock: c.versioned})
 			w.check(err)

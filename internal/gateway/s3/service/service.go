@@ -56,8 +56,8 @@ type Config struct {
 	OwnCertificate bool
 	// Domains are the names under which BUCKET.NAME addresses a bucket, besides the DNS zones.
 	Domains     []string
-	Connections int    // see s3.Config
-	Secret      []byte // of the cluster
+	Connections int           // see s3.Config
+	Secret      func() []byte // see s3.Config
 	Cluster     ashlar.ClusterID
 	Documents   ashlar.DocumentStore
 	// Dial opens the session for S3. It is called when there is first something to serve.

@@ -58,7 +58,7 @@ func TestServiceFollowsTheConfiguration(t *testing.T) {
 	otherFloating, err := loopback{}.Listen(f.Ctx, floatingAddr)
 	f.Check(err)
 	s := New(Config{
-		Name: "g1", HTTP: reserved.Addr, Secret: cluster.Secret, Documents: conn, Logger: slog.New(slog.DiscardHandler),
+		Name: "g1", HTTP: reserved.Addr, Secret: func() []byte { return cluster.Secret }, Documents: conn, Logger: slog.New(slog.DiscardHandler),
 		Domains:     []string{"s3.test"},
 		Certificate: func() (*tls.Certificate, error) { return nil, errors.New("HTTPS is off") },
 		Dial: func(ctx context.Context) (*bucket.Store, error) {

@@ -32,7 +32,7 @@ func (l *countingLeader) Change(ctx context.Context, f leader.Transaction) error
 }
 
 func newTracker(l leader.Leader) *Tracker {
-	return New(l, new(trust.Ring), func() []*rpc.Peer { return nil })
+	return New(l, trust.NewRing(nil, nil), func() []*rpc.Peer { return nil })
 }
 
 func check(t *testing.T, err error) {

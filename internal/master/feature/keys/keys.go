@@ -2,38 +2,45 @@
 package keys
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Manager runs the certificate authority (CA) during one term.
 type Manager struct {
-	l      leader.Leader
-	term   *leader.Term
-	secret []byte
-	ring   *trust.Ring
-	peers  func() []*rpc.Peer
+	l     leader.Leader
+	term  *leader.Term
+	ring  *trust.Ring
+	peers func() []*rpc.Peer
+	nodes func(meta.Tx) ([]string, error)
 
 	trusted    atomic.Pointer[trusted]
 	listedKeys sync.Map // the IDs of the keys that Admit has accepted
+	reports    reports
+	progress   leader.Signal // a node has reported
 }
 
-// New returns the Manager of a term. peers lists the connections to this node.
-func New(l leader.Leader, secret []byte, ring *trust.Ring, peers func() []*rpc.Peer) *Manager {
-	return &Manager{l: l, term: l.Term(), secret: secret, ring: ring, peers: peers}
+// New returns the Manager of a term. peers lists the connections to this node, and nodes the names of all nodes.
+func New(l leader.Leader, ring *trust.Ring, peers func() []*rpc.Peer, nodes func(meta.Tx) ([]string, error)) *Manager {
+	return &Manager{l: l, term: l.Term(), ring: ring, peers: peers, nodes: nodes, reports: reports{byNode: map[string]wire.SyncTrust{}}}
 }
 
 // Feature declares the operations on keys and trust settings.
@@ -41,30 +48,55 @@ func (f *Manager) Feature() leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.WatchTrust{}, Serve: f.watchTrust},
+			{Request: &wire.SyncTrust{}, Serve: f.syncTrust},
 			{Request: &wire.SetTrust{}, Serve: f.setTrust},
 			{Request: &wire.Certify{}, Serve: f.certify},
+			{Request: &wire.RenewCertificate{}, Serve: f.renewCertificate},
 			{Request: &wire.Revoke{}, Serve: f.revoke},
 			{Request: &wire.ListKeys{}, Serve: f.listKeys},
 			{Request: &wire.GetSecret{}, Serve: f.getSecret},
 			{Request: &wire.GetSuccessorKey{}, Serve: f.getSuccessorKey},
 			{Request: &wire.ImportKey{}, Serve: f.importKey},
+			{Request: &wire.StartRotation{}, Serve: f.startRotation},
+			{Request: &wire.GetRotation{}, Serve: f.getRotation},
+			{Request: &wire.ForceRotation{}, Serve: f.forceRotation},
 			leader.Anywhere(&wire.CryptTargetSecret{}, f.cryptTargetSecret),
 		},
-		Load: f.Load,
+		Tasks: []leader.Task{
+			{Name: "retire the cluster secret", Every: checkEvery, Wake: f.progress.Subscribe(), Step: leader.Pass(f.retireSecret)},
+			{Name: "continue the rotation of the certificate authority", Every: checkEvery, Wake: f.progress.Subscribe(), Step: leader.Pass(f.continueRotation)},
+		},
+		Load:   f.Load,
+		Status: f.facts,
 	}
 }
 
 // Version returns a number that changes with the trust settings and the list of revoked keys.
 func (f *Manager) Version() uint64 { return f.trusted.Load().trust.Version }
 
-// trustWait is how long WatchTrust waits at most.
-const trustWait = 30 * time.Second
+const (
+	// trustWait is how long WatchTrust and SyncTrust wait at most.
+	trustWait = 30 * time.Second
+	// checkEvery is how often the leader checks whether it can retire the secret, or continue a rotation.
+	checkEvery = 500 * time.Millisecond
+)
 
 // trusted is the authority's record as it is applied. It is replaced, never changed.
 type trusted struct {
-	trust     wire.Trust
-	authority *trust.Authority // nil while there is none
-	replaced  chan struct{}
+	trust        wire.Trust
+	authority    *trust.Authority // nil while there is none
+	other        *trust.Authority // nil unless this master has the private key of trust.Other
+	revokedNodes []wire.KeyID
+	phaseBegan   clock.Time // when this leader first saw this phase of this rotation
+	replaced     chan struct{}
+}
+
+// issuers returns the CAs of wire.Trust.Issuers.
+func (t *trusted) issuers() []*trust.Authority {
+	if t.other == nil {
+		return []*trust.Authority{t.authority}
+	}
+	return []*trust.Authority{t.authority, t.other}
 }
 
 // Load must be called whenever the CA's record has changed. This node enforces
@@ -74,21 +106,58 @@ func (f *Manager) Load(tx meta.Tx) error {
 	if err != nil {
 		return err
 	}
-	t := &trusted{trust: s.Trust, replaced: make(chan struct{})}
+	old := cmp.Or(f.trusted.Load(), &trusted{replaced: make(chan struct{})})
+	t := &trusted{trust: s.Trust, phaseBegan: old.phaseBegan, replaced: make(chan struct{})}
+	if s.Phase != old.trust.Phase || !bytes.Equal(s.Newest(), old.trust.Newest()) {
+		t.phaseBegan = f.term.Clock.Now()
+	}
+	if t.revokedNodes, err = old.nodesAmong(tx, s.Revoked); err != nil {
+		return err
+	}
 	if s.Version != 0 {
-		if t.authority, err = trust.OpenAuthority(s.Authority, s.Sealed, f.secret); err != nil {
+		if err := t.open(s, f.ring.Secret()); err != nil {
 			return err
 		}
-		if t.trust.GrantKey, err = t.authority.GrantKey(); err != nil {
-			return err
-		}
+		f.ring.Update(&t.trust, t.authority.Secrets(f.ring.Secret()))
 	}
-	f.ring.SetTrust(&t.trust)
 	f.term.Wakeups.Failure.Notify() // sessions of a key that was revoked are lost at once
-	if old := f.trusted.Swap(t); old != nil {
-		close(old.replaced)
-	}
+	f.trusted.Store(t)
+	close(old.replaced)
 	return nil
+}
+
+// open decrypts the keys of the CAs.
+func (t *trusted) open(s *authority.State, secret []byte) (err error) {
+	if t.authority, err = trust.OpenAuthority(s.Authority, s.Sealed, secret); err != nil {
+		return err
+	}
+	if t.trust.GrantKey, err = t.authority.GrantKey(); err != nil {
+		return err
+	}
+	if t.other, _ = trust.OpenAuthority(s.Other, s.OtherSealed, secret); t.other != nil { // continueRotation handles a failure
+		t.trust.OtherGrantKey, err = t.other.GrantKey()
+	}
+	return err
+}
+
+// nodesAmong returns the keys of nodes among some revoked keys. It reads only the records that t does not cover.
+func (t *trusted) nodesAmong(tx meta.Tx, revoked []wire.KeyID) (nodes []wire.KeyID, _ error) {
+	for _, id := range revoked {
+		_, isNode := slices.BinarySearch(t.revokedNodes, id)
+		if _, known := slices.BinarySearch(t.trust.Revoked, id); !known {
+			k, err := authority.Find(tx, id)
+			if err != nil {
+				return nil, err
+			}
+			// S3 keys have no record, but a restore can also lose the record of a node.
+			_, restored := tx.Get(key.Restore())
+			isNode = k == nil && restored || k != nil && k.Holder.Kind == wire.HolderNode
+		}
+		if isNode {
+			nodes = append(nodes, id)
+		}
+	}
+	return nodes, nil
 }
 
 // ensureAuthority creates the CA if the cluster has none.
@@ -100,7 +169,7 @@ func (f *Manager) ensureAuthority(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	sealed, err := a.Seal(f.secret)
+	sealed, err := a.Seal(f.ring.Secret())
 	if err != nil {
 		return err
 	}
@@ -117,25 +186,42 @@ func (f *Manager) watchTrust(ctx context.Context, r *rpc.Request) (wire.Message,
 	if err := f.ensureAuthority(ctx); err != nil {
 		return nil, err
 	}
-	if t := f.trusted.Load(); t.trust.Version == r.Msg.(*wire.WatchTrust).Version {
-		if err := f.l.Wait(ctx, t.replaced, trustWait); err != nil {
-			return nil, err
-		}
+	if err := f.awaitChange(ctx, r.Msg.(*wire.WatchTrust).Version); err != nil {
+		return nil, err
 	}
-	return &wire.TrustNow{Trust: f.trusted.Load().trust, Now: f.term.ClusterTime()}, f.l.Confirm(ctx)
+	return &wire.TrustNow{Trust: f.trusted.Load().forAdministrators(), Now: f.term.ClusterTime()}, f.l.Confirm(ctx)
+}
+
+// forAdministrators returns the trust record without the grant key, which only nodes need.
+func (t *trusted) forAdministrators() wire.Trust {
+	out := t.trust
+	out.GrantKey, out.OtherGrantKey = nil, nil
+	return out
+}
+
+// awaitChange waits for a while if the trust record has a version.
+func (f *Manager) awaitChange(ctx context.Context, version uint64) error {
+	if t := f.trusted.Load(); t.trust.Version == version {
+		return f.l.Wait(ctx, t.replaced, trustWait)
+	}
+	return nil
 }
 
 // changeTrust commits a change, unless an earlier change has revoked the
-// sender. eval returns the event, or nil if it has changed nothing.
-func (f *Manager) changeTrust(ctx context.Context, r *rpc.Request, eval func(meta.Tx) (*wire.Event, error)) error {
+// sender. eval returns the event, or nil if there is nothing to log.
+func (f *Manager) changeTrust(ctx context.Context, r *rpc.Request, eval func(meta.Tx, *authority.State) (*wire.Event, error)) error {
 	if err := f.ensureAuthority(ctx); err != nil {
 		return err
 	}
 	return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		if err := admits(tx, r.Peer); err != nil {
+		s, err := authority.Load(tx)
+		if err == nil {
+			err = admits(tx, s, r.Peer)
+		}
+		if err != nil {
 			return "", err
 		}
-		e, err := eval(tx)
+		e, err := eval(tx, s)
 		if e == nil {
 			return "", err
 		}
@@ -143,13 +229,32 @@ func (f *Manager) changeTrust(ctx context.Context, r *rpc.Request, eval func(met
 	})
 }
 
-// admits fails if the stored trust settings shut a peer out.
-func admits(tx meta.Tx, p *rpc.Peer) error {
-	s, err := authority.Load(tx)
-	if err != nil || p.Local {
+// admits fails if the stored trust settings shut a peer out. During a rotation, an intruder may have the old
+// CA's key, so a certificate must also match the record of its key.
+func admits(tx meta.Tx, s *authority.State, p *rpc.Peer) error {
+	if p.Local {
+		return nil
+	}
+	h := &p.Holder
+	if err := trust.Admits(&s.Trust, h, p.Addr); err != nil || s.Phase == wire.RotationNone || h.Authority == nil {
 		return err
 	}
-	return trust.Admits(&s.Trust, &p.Holder, p.Addr)
+	k, err := authority.Find(tx, h.ID)
+	if err == nil && (k == nil || k.Holder.Kind != h.Kind || k.Holder.Admin != h.Admin) {
+		err = ashlar.E("request", ashlar.Auth, h.String(), errors.New("the masters have not issued this certificate"))
+	}
+	return err
+}
+
+// checkPeer is admits with the applied metadata.
+func (f *Manager) checkPeer(p *rpc.Peer) error {
+	return f.l.Read(func(tx meta.Tx) error {
+		s, err := authority.Load(tx)
+		if err != nil {
+			return err
+		}
+		return admits(tx, s, p)
+	})
 }
 
 // trustEvents are the events of changes.
@@ -163,7 +268,7 @@ var trustEvents = map[wire.TrustChange]*wire.Event{
 // setTrust serves wire.SetTrust.
 func (f *Manager) setTrust(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.SetTrust)
-	return nil, f.changeTrust(ctx, r, func(tx meta.Tx) (*wire.Event, error) {
+	return nil, f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
 		if changed, err := authority.Set(tx, f.term.ClusterTime(), m); !changed {
 			return nil, err
 		}
@@ -171,8 +276,7 @@ func (f *Manager) setTrust(ctx context.Context, r *rpc.Request) (wire.Message, e
 	})
 }
 
-// certify serves wire.Certify. The key is committed before its certificate is
-// returned, so every certificate can be revoked.
+// certify serves wire.Certify.
 func (f *Manager) certify(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.Certify)
 	if !config.ValidName(m.Holder.Name) {
@@ -181,23 +285,9 @@ func (f *Manager) certify(ctx context.Context, r *rpc.Request) (wire.Message, er
 	if err := f.ensureAuthority(ctx); err != nil {
 		return nil, err
 	}
-	wall := f.term.ClusterTime()
-	certificate, err := f.trusted.Load().authority.Issue(m, time.Unix(0, wall))
-	if err != nil {
-		return nil, err
-	}
-	k := wire.Key{Holder: m.Holder, Created: wall, By: r.Peer.Holder.String()}
-	k.Holder.ID = trust.IDOf(m.PublicKey)
-	if r.Peer.Role == wire.RoleNode {
-		k.By = cmp.Or(m.Inviter, k.By)
-	}
-	err = f.changeTrust(ctx, r, func(tx meta.Tx) (*wire.Event, error) {
-		if changed, err := authority.Add(tx, &k); !changed {
-			return nil, err
-		}
-		return keyEvent(&k.Holder, "created"), nil
-	})
-	return &wire.Certified{Certificate: certificate, Trust: f.trusted.Load().trust}, err
+	t := f.trusted.Load()
+	certificate, err := f.issue(ctx, r, t.authority, m, authority.Stored)
+	return &wire.Certified{Certificate: certificate, Trust: t.forAdministrators()}, err
 }
 
 func keyEvent(h *wire.Holder, what string) *wire.Event {
@@ -206,7 +296,7 @@ func keyEvent(h *wire.Holder, what string) *wire.Event {
 
 // revoke serves wire.Revoke.
 func (f *Manager) revoke(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return nil, f.changeTrust(ctx, r, func(tx meta.Tx) (*wire.Event, error) {
+	return nil, f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
 		h, err := authority.Revoke(tx, f.term.ClusterTime(), r.Msg.(*wire.Revoke).ID)
 		if h == nil {
 			return nil, err
@@ -233,24 +323,21 @@ func (f *Manager) listKeys(ctx context.Context, r *rpc.Request) (wire.Message, e
 
 // getSecret serves wire.GetSecret.
 func (f *Manager) getSecret(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if r.Peer.Holder.Kind == wire.HolderSecret { // perhaps without TLS
-		return nil, ashlar.E("get cluster secret", ashlar.Invalid, "", errors.New("a node that already authenticates with the cluster secret is not allowed to"+
-			" request the secret from the masters"))
+	secret := f.ring.Secret()
+	if err := f.checkPeer(r.Peer); err != nil {
+		return nil, err
 	}
-	return &wire.Secret{Secret: f.secret}, f.l.Confirm(ctx)
+	return &wire.Secret{Secret: secret}, f.l.Confirm(ctx)
 }
 
 // cryptTargetSecret serves wire.CryptTargetSecret.
 func (f *Manager) cryptTargetSecret(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.CryptTargetSecret)
-	aead, err := trust.TargetSecretCipher(f.secret)
-	if err != nil {
-		return nil, err
-	}
+	v := vault.New(f.ring.Secret(), vault.ImageTarget)
 	if !m.Decrypt {
-		return &wire.Secret{Secret: aead.Seal(nil, nil, m.Text, []byte(m.Record))}, nil
+		return &wire.Secret{Secret: v.Seal(m.Record, m.Text)}, nil
 	}
-	text, err := aead.Open(nil, nil, m.Text, []byte(m.Record))
+	text, err := v.Open(m.Record, m.Text)
 	if err != nil {
 		return nil, ashlar.E("decrypt CHAP secret", ashlar.Invalid, m.Record, errors.New("the secret belongs to another image or cluster; unpublish the image and publish it again"))
 	}

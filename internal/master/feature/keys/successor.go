@@ -30,7 +30,7 @@ func (f *Manager) importKey(ctx context.Context, r *rpc.Request) (wire.Message, 
 	if h := &k.Holder; h.Kind != wire.HolderKey || h.ID == 0 || !config.ValidName(h.Name) {
 		return nil, ashlar.E("import key", ashlar.Invalid, h.Name, errors.New("only a client key with an ID and a valid name can be imported"))
 	}
-	return nil, f.changeTrust(ctx, r, func(tx meta.Tx) (*wire.Event, error) {
+	return nil, f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
 		if changed, err := authority.Add(tx, &k); !changed {
 			return nil, err
 		}

@@ -41,7 +41,7 @@ func (f *Manager) Admit(ctx context.Context, r *rpc.Request) error {
 		})
 	}
 	if err == nil { // this request or another may have just revoked the key
-		err = f.l.Read(func(tx meta.Tx) error { return admits(tx, r.Peer) })
+		err = f.checkPeer(r.Peer)
 	}
 	if err == nil {
 		f.listedKeys.Store(h.ID, true)

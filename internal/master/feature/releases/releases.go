@@ -86,6 +86,15 @@ func (f *Registry) nodeReleases(tx meta.Tx) ([]upgrade.Node, error) {
 	return f.releases.Nodes(tx, f.masters())
 }
 
+// NodeNames lists all masters, chunkservers and gateways.
+func (f *Registry) NodeNames(tx meta.Tx) (names []string, _ error) {
+	nodes, err := f.nodeReleases(tx)
+	for _, n := range nodes {
+		names = append(names, n.Name)
+	}
+	return names, err
+}
+
 // saveReleases stores the releases of the nodes if one has changed.
 func (f *Registry) saveReleases(ctx context.Context) error {
 	if nodes, err := leader.Query(f.l, f.nodeReleases); err != nil || !upgrade.Unsaved(nodes) {

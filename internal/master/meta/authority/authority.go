@@ -18,17 +18,22 @@ import (
 
 // State is the record of the authority. Its Version is 0 while there is none.
 type State struct {
-	wire.Trust        // without GrantKey
-	Sealed     []byte // the authority's key
-	Keys       uint32 // how many there are, revoked ones too
+	wire.Trust         // without the grant keys
+	Sealed      []byte // the authority's key
+	OtherSealed []byte // the key of Other; empty if a restore has lost it
+	Keys        uint32 // how many there are, revoked ones too
 }
 
 // Fields implements key.Record.
 func (s *State) Fields(c *wire.Codec) {
-	key.Version(c, 1)
+	version := key.VersionSince(c, 1, 2)
 	s.Trust.Fields(c)
 	wire.Blob(c, &s.Sealed, wire.KeyBytesMax)
 	wire.U32(c, &s.Keys)
+	if version >= 2 {
+		s.Rotation.Fields(c)
+		wire.Blob(c, &s.OtherSealed, wire.KeyBytesMax)
+	}
 }
 
 // record is that of a key.
@@ -129,6 +134,9 @@ func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if _, revoked := slices.BinarySearch(s.Revoked, h.ID); revoked { // a restore has lost its record
+		return fail(ashlar.Auth, "this key was revoked")
+	}
 	if s.Keys >= wire.KeysMax {
 		return fail(ashlar.TooBig, fmt.Sprintf("the cluster has reached its lifetime limit of %d keys, including revoked keys", wire.KeysMax))
 	}
@@ -157,33 +165,52 @@ func flaw(h *wire.Holder) string {
 	return ""
 }
 
+// Find returns the record of a key, or nil.
+func Find(tx key.Tx, id wire.KeyID) (*wire.Key, error) {
+	var r record
+	if there, err := key.Load(tx, key.Holder(uint64(id)), &r); err != nil || !there {
+		return nil, err
+	}
+	return &r.Key, nil
+}
+
 // Revoke revokes a key and returns its holder, nil if it was revoked before. Its name is free
 // for another.
 func Revoke(tx key.Tx, now int64, id wire.KeyID) (*wire.Holder, error) {
-	var r record
-	there, err := key.Load(tx, key.Holder(uint64(id)), &r)
-	if err != nil || r.Revoked != 0 {
+	k, err := Find(tx, id)
+	switch {
+	case err != nil:
 		return nil, err
-	}
-	if !there {
+	case k == nil:
 		return nil, ashlar.E("revoke", ashlar.NotExist, "key "+id.String(), nil)
+	case k.Revoked != 0:
+		return nil, nil
 	}
 	s, err := Load(tx)
+	if err == nil {
+		err = s.revoke(tx, now, *k)
+	}
 	if err != nil {
 		return nil, err
 	}
-	r.Revoked = max(now, 1)
-	key.Store(tx, key.Holder(uint64(id)), &r)
-	// A key that Adopt has recorded may share its name with another.
-	if named, _, err := key.LoadNumber(tx, key.HolderName(r.Holder.Name)); err != nil {
-		return nil, err
-	} else if wire.KeyID(named) == id {
-		tx.Delete(key.HolderName(r.Holder.Name))
-	}
-	i, _ := slices.BinarySearch(s.Revoked, id)
-	s.Revoked = slices.Insert(s.Revoked, i, id)
 	s.publish(tx, now)
-	return &r.Holder, nil
+	return &k.Holder, nil
+}
+
+// revoke stores the revocation of a key in its record. The caller must publish s.
+func (s *State) revoke(tx key.Tx, now int64, k wire.Key) error {
+	h := &k.Holder
+	k.Revoked = max(now, 1)
+	key.Store(tx, key.Holder(uint64(h.ID)), &record{k})
+	// A key that Adopt has recorded may share its name with another.
+	named, _, err := key.LoadNumber(tx, key.HolderName(h.Name))
+	if wire.KeyID(named) == h.ID {
+		tx.Delete(key.HolderName(h.Name))
+	}
+	if i, listed := slices.BinarySearch(s.Revoked, h.ID); !listed {
+		s.Revoked = slices.Insert(s.Revoked, i, h.ID)
+	}
+	return err
 }
 
 // List returns a page of the keys whose IDs are above after.

@@ -1,7 +1,6 @@
 package authority
 
 import (
-	"bytes"
 	"errors"
 	"slices"
 
@@ -10,22 +9,28 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// Newest returns the latest of the trust records that nodes remember, or the zero record.
+func Newest(remembered []wire.Trust) *wire.Trust {
+	newest := new(wire.Trust)
+	for i := range remembered {
+		if remembered[i].Version > newest.Version {
+			newest = &remembered[i]
+		}
+	}
+	return newest
+}
+
 // Reconcile repeats in older metadata the changes of trust that nodes remember. A key that was
-// revoked stays revoked. With allowSecret, the cluster secret admits nodes even if it was retired;
-// reopened reports that this was necessary.
-func Reconcile(tx key.Tx, now int64, remembered []wire.Trust, allowSecret bool) (reopened bool, err error) {
+// revoked stays revoked. settings has the latest switches. With allowSecret, the cluster secret admits
+// nodes until all have certificates; reopened reports that it was retired before.
+func Reconcile(tx key.Tx, now int64, remembered []wire.Trust, settings *wire.Trust, allowSecret bool) (reopened bool, err error) {
 	s, err := Load(tx)
 	if err != nil || s.Version == 0 {
 		return false, err
 	}
-	newest, revoked := s.Trust, s.Revoked
+	revoked := s.Revoked
 	for _, t := range remembered {
-		if !bytes.Equal(t.Authority, s.Authority) {
-			continue
-		}
-		if revoked = slices.Concat(revoked, t.Revoked); t.Version > newest.Version {
-			newest = t
-		}
+		revoked = slices.Concat(revoked, t.Revoked)
 	}
 	slices.Sort(revoked)
 	revoked = slices.Compact(revoked)
@@ -34,23 +39,19 @@ func Reconcile(tx key.Tx, now int64, remembered []wire.Trust, allowSecret bool) 
 			return false, err
 		}
 	}
-	s.Version, s.Revoked = newest.Version+uint64(len(revoked)), revoked
-	s.EncryptData, s.SecretRetired = newest.EncryptData, newest.SecretRetired && !allowSecret
+	s.Version, s.Revoked = max(s.Version, settings.Version)+uint64(len(revoked)), revoked
+	s.EncryptData, s.SecretRetired = settings.EncryptData, settings.SecretRetired && !allowSecret
 	s.publish(tx, now)
-	return newest.SecretRetired && allowSecret, nil
+	if reopened = settings.SecretRetired && allowSecret; reopened {
+		key.StoreMark(tx, key.RetireSecret())
+	}
+	return reopened, nil
 }
 
-// Reset discards the authority and all keys. The next leader creates a new authority.
+// Reset discards the authority and all keys. The next leader creates a new authority, and then retires the secret.
 func Reset(tx key.Tx) {
-	gone := [][]byte{key.Authority(), key.Unlisted()}
-	for _, kind := range []key.Kind{key.KindHolder, key.KindHolderName} {
-		lo, hi := key.Range(0, kind)
-		tx.Scan(lo, hi, func(k, _ []byte) bool {
-			gone = append(gone, slices.Clone(k))
-			return true
-		})
+	for _, kind := range []key.Kind{key.KindAuthority, key.KindUnlisted, key.KindHolder, key.KindHolderName, key.KindRenewal} {
+		deleteAll(tx, kind)
 	}
-	for _, k := range gone {
-		tx.Delete(k)
-	}
+	key.StoreMark(tx, key.RetireSecret())
 }

@@ -126,6 +126,37 @@ func put(tx key.Tx, m *wire.PutDocuments) (wire.Message, string, error) {
 	return &wire.DocumentsReply{Revision: a.Revision}, "documents " + shorten(names), nil
 }
 
+// Rewrite replaces the values of the documents with a prefix, in one revision. change returns nil to keep a
+// value. Rewrite is for conversions that the masters make themselves, so it ignores the limits of a request.
+func Rewrite(tx key.Tx, prefix string, change func(name string, value []byte) []byte) error {
+	var changed []wire.Document
+	for q := (&wire.ListDocuments{Prefix: prefix}); ; {
+		reply, err := list(tx, q)
+		if err != nil {
+			return err
+		}
+		page := reply.(*wire.DocumentsPage)
+		for _, d := range page.Documents {
+			if q.After, d.Value = d.Name, change(d.Name, d.Value); d.Value != nil {
+				changed = append(changed, d)
+			}
+		}
+		if !page.More {
+			break
+		}
+	}
+	var a all
+	if _, err := key.Load(tx, key.Documents(), &a); err != nil || len(changed) == 0 {
+		return err
+	}
+	a.Revision++
+	for _, d := range changed {
+		key.Store(tx, key.Document(d.Name), &key.DocumentRecord{Version: a.Revision, Value: d.Value})
+	}
+	key.Store(tx, key.Documents(), &a)
+	return nil
+}
+
 // noteNames is how many names a line of the change log has.
 const noteNames = 8
 

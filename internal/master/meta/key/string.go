@@ -61,6 +61,8 @@ var shapes = map[Kind]shape{
 	KindRemovedDisk: {"removed-disk", "u"}, KindReplacement: {"replacement", "4"}, KindSlowDrain: {"slow-drain", "4"},
 	KindTrashGaps: {"trash-gaps", "4"}, KindRecovery: {"recovery", "4"},
 
+	KindRetireSecret: {"retire-secret", ""}, KindRenewal: {"renewal", "x"},
+
 	KindTier: {"tier", "4"}, KindShardSet: {"shard-set", "x"},
 
 	KindOwnerTable: {"owner-table", "4"}, KindOwnerUsage: {"owner-usage", "414"}, KindOwnerWork: {"owner-work", "4"},

@@ -1,0 +1,154 @@
+package keys
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file keeps the trust settings and certificates of nodes and clients up to date.
+
+// reports has the last wire.SyncTrust of each node in this term.
+type reports struct {
+	mu     sync.Mutex
+	byNode map[string]wire.SyncTrust
+}
+
+func (r *reports) set(node string, m *wire.SyncTrust) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.byNode[node] = *m
+}
+
+// of returns the zero report for a node that has sent none.
+func (r *reports) of(node string) wire.SyncTrust {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byNode[node]
+}
+
+// syncTrust serves wire.SyncTrust.
+func (f *Manager) syncTrust(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.SyncTrust)
+	if err := f.ensureAuthority(ctx); err != nil {
+		return nil, err
+	}
+	if err := f.noteReport(ctx, r.Peer, m); err != nil {
+		return nil, err
+	}
+	if err := f.awaitChange(ctx, m.Version); err != nil {
+		return nil, err
+	}
+	return f.updateFor(ctx, r.Peer)
+}
+
+// noteReport records which certificate a node or client has stored.
+func (f *Manager) noteReport(ctx context.Context, p *rpc.Peer, m *wire.SyncTrust) error {
+	if err := f.checkPeer(p); err != nil {
+		return err
+	}
+	if p.Role == wire.RoleNode {
+		f.reports.set(p.Name, m)
+		f.progress.Notify()
+	}
+	t := &f.trusted.Load().trust
+	if p.Holder.Kind != wire.HolderKey || t.Phase != wire.RotationClients || !bytes.Equal(m.Stored, t.Authority) {
+		return nil
+	}
+	was, err := leader.Query(f.l, func(tx meta.Tx) (authority.Renewal, error) { return authority.RenewalOf(tx, p.Holder.ID) })
+	if err != nil || was == authority.Stored {
+		return err
+	}
+	return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+		return "certificate stored", authority.NoteRenewal(tx, m.Stored, p.Holder.ID, authority.Stored)
+	})
+}
+
+// updateFor returns the trust settings as a peer may know them.
+func (f *Manager) updateFor(ctx context.Context, p *rpc.Peer) (*wire.TrustUpdate, error) {
+	t := f.trusted.Load()
+	u := &wire.TrustUpdate{Trust: t.trust, Now: f.term.ClusterTime()}
+	if p.Role == wire.RoleNode {
+		u.Secret = t.authority.Secrets(f.ring.Secret())
+	} else {
+		u.Trust.Revoked, u.Trust.GrantKey, u.Trust.OtherGrantKey, u.Trust.Bridges = t.revokedNodes, nil, nil, nil
+	}
+	if err := f.checkPeer(p); err != nil { // it may have been revoked while it waited
+		return nil, err
+	}
+	return u, f.l.Confirm(ctx)
+}
+
+// renewCertificate serves wire.RenewCertificate. A client gets the rights of its record, whatever its old
+// certificate says, because the old CA may be compromised.
+func (f *Manager) renewCertificate(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	m, p := r.Msg.(*wire.RenewCertificate), r.Peer
+	q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: p.Name}, PublicKey: m.PublicKey, Hosts: m.Hosts}
+	if p.Role != wire.RoleNode {
+		k, err := leader.Query(f.l, func(tx meta.Tx) (*wire.Key, error) { return authority.Find(tx, p.Holder.ID) })
+		if err != nil {
+			return nil, err
+		}
+		if k == nil || k.Holder.Kind != wire.HolderKey || trust.IDOf(m.PublicKey) != p.Holder.ID {
+			return nil, ashlar.E("renew certificate", ashlar.Auth, p.Holder.String(), errors.New("a client can renew only the listed key with which it is connected"))
+		}
+		q.Holder = k.Holder
+	}
+	if err := f.ensureAuthority(ctx); err != nil {
+		return nil, err
+	}
+	t := f.trusted.Load()
+	i := slices.IndexFunc(t.issuers(), func(a *trust.Authority) bool { return bytes.Equal(a.Certificate(), m.Authority) })
+	if i < 0 || i > 0 && p.Role != wire.RoleNode {
+		return nil, errAuthorityChanged
+	}
+	certificate, err := f.issue(ctx, r, t.issuers()[i], q, authority.Issued)
+	if err != nil {
+		return nil, err
+	}
+	u, err := f.updateFor(ctx, p)
+	if err == nil {
+		u.Certificate = certificate
+	}
+	return u, err
+}
+
+var errAuthorityChanged = ashlar.E("issue certificate", ashlar.Conflict, "", errors.New("the certificate authority was replaced at the same time; try again"))
+
+// issue signs a certificate. The key is committed before its certificate is returned, so every certificate can be revoked.
+func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority, m *wire.Certify, progress authority.Renewal) ([]byte, error) {
+	wall := f.term.ClusterTime()
+	certificate, err := by.Issue(m, time.Unix(0, wall))
+	if err != nil {
+		return nil, err
+	}
+	k := wire.Key{Holder: m.Holder, Created: wall, By: r.Peer.Holder.String()}
+	k.Holder.ID = trust.IDOf(m.PublicKey)
+	if r.Peer.Role == wire.RoleNode && m.Inviter != "" {
+		k.By = m.Inviter
+	}
+	return certificate, f.changeTrust(ctx, r, func(tx meta.Tx, s *authority.State) (*wire.Event, error) {
+		if !s.Accepts(by.Certificate()) {
+			return nil, errAuthorityChanged
+		}
+		added, err := authority.Add(tx, &k)
+		if err == nil {
+			err = authority.NoteRenewal(tx, by.Certificate(), k.Holder.ID, progress)
+		}
+		if !added || err != nil {
+			return nil, err
+		}
+		return keyEvent(&k.Holder, "created"), nil
+	})
+}

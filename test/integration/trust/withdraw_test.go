@@ -1,0 +1,54 @@
+//go:build integration
+
+package trust
+
+import (
+	"syscall"
+	"testing"
+)
+
+func TestARemovedNodeKeepsNoAccess(t *testing.T) {
+	t.Parallel()
+	n1, _, n3 := found(t)
+	n1.until("ashlar trust status | grep 'secret *retired'")
+	web, n4, n5 := n1.keyFor("web", "--volume main"), newMachine(t, "n4"), newMachine(t, "n5")
+	n4.sh(n4.install("--join " + n1.sh("ashlar node token")))
+	n4.start()
+	n4.serves()
+	n1.until("ashlar node drain n4 --wait")
+	n4.stop(syscall.SIGTERM)
+	n4.until("ashlar node remove n4 | grep 'revoked the certificate of n4'")
+	n4.fails(useFiles, "certificate of node n4 was revoked")
+	n4.fails("rm -r data; "+useFiles, "secret was retired")
+
+	n5.sh(n5.install("--join " + n1.sh("ashlar node token"))) // and never starts
+	n1.sh("ashlar node remove n5")
+	n5.fails(useFiles, "certificate of node n5 was revoked")
+	n1.fails("ashlar node remove n5", "n5")
+
+	// A client remembers that n3 is revoked, although n3 itself does not know.
+	n1.until("ashlar key revoke node:n3 --force")
+	web.sh(useFiles)
+	web.sh(`sed -i 's/^masters.*/masters = ["` + n3.addr + `"]/' etc/client.toml`)
+	web.fails("XDG_CACHE_HOME=$PWD/empty ashlar status --timeout 2s", "certificate of node n3 was revoked")
+}
+
+func TestAMachineIsReinstalledWithoutALeader(t *testing.T) {
+	t.Parallel()
+	n1, n2, n3 := found(t)
+	ops := n1.keyFor("ops", "--admin")
+	n1.until("ashlar trust status | grep 'secret *retired'")
+	for _, m := range []*machine{n2, n3} {
+		m.stop(syscall.SIGKILL)
+		m.sh("rm -r data etc/*")
+	}
+	n2.fails("mkdir kept; cp -p "+n1.dir+"/etc/client.toml "+n1.dir+"/etc/secret kept; "+n2.install("--join kept/client.toml"), "this works without a leader")
+	n1.until("! ashlar volume list")
+	n2.fails(n2.install("--join "+ops.sh("ashlar node token")), "create the token as root on a node")
+	n2.sh(n2.install("--join " + n1.sh("ashlar node token")))
+	n2.start()
+	n1.until("ashlar node force-quorum n1 >out || true; grep 'masters to remove' out; ! grep -w silent.*n2 out")
+	n1.sh("ashlar node force-quorum n1 --accept-data-loss")
+	n2.serves()
+	n2.until("! grep VOUCHER data/trust; ashlar trust status | grep 'secret *retired'; " + useFiles)
+}
