@@ -183,7 +183,7 @@ discovery first, so that none loses its authentication by accident.
 			return g.changeTargets(c.Context(), "deleted account "+a[0], func(all *admin.Targets) error {
 				if uses := all.AccountUses(a[0]); len(uses) > 0 {
 					return hintf(failf(ashlar.Busy, "cannot delete account %s: it is still bound to %s", a[0], strings.Join(uses, ", ")),
-						"run `ashlar target account unbind %s TARGET` first", a[0])
+						"run `ashlar target account unbind %s TARGET --force` first", a[0])
 				}
 				return all.RemoveAccount(a[0])
 			})
