@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
 const (
@@ -18,8 +19,6 @@ const (
 	NFSDocuments    = "export"
 	keytabDocument  = NFSDocuments + "-keytab"
 	principalPrefix = NFSDocuments + "-principal/"
-
-	keytabVaultLabel = "ashlar nfs keytab 1"
 )
 
 // Limits of Kerberos.
@@ -28,7 +27,7 @@ const (
 	PrincipalsMax = 4096     // mapped principals
 )
 
-// storedKeytab is the document of the keytab, which a state.Vault encrypts.
+// storedKeytab is the document of the keytab, which a vault.Vault encrypts.
 type storedKeytab struct {
 	Sealed []byte `json:"sealed"`
 }
@@ -42,10 +41,7 @@ func SetKeytab(ctx context.Context, docs ashlar.DocumentStore, secret, keytab []
 	case len(secret) == 0:
 		return ashlar.E("keytab", ashlar.Auth, "", errors.New("the keytab is encrypted with the cluster secret, which only administrators have"))
 	}
-	v, err := state.NewVault(secret, keytabVaultLabel)
-	if err != nil {
-		return err
-	}
+	v := vault.New(secret, vault.Keytab)
 	return state.Change(ctx, docs, keytabDocument, func(k *storedKeytab) { k.Sealed = v.Seal(keytabDocument, keytab) })
 }
 
@@ -56,10 +52,7 @@ func ReadKeytab(ctx context.Context, docs ashlar.DocumentReader, secret []byte) 
 	if err != nil || len(all) == 0 {
 		return nil, err
 	}
-	v, err := state.NewVault(secret, keytabVaultLabel)
-	if err != nil {
-		return nil, err
-	}
+	v := vault.New(secret, vault.Keytab)
 	keytab, err := v.Open(keytabDocument, all[0].Sealed)
 	if err != nil {
 		return nil, ashlar.E("keytab", ashlar.Auth, "", errors.New("the keytab was encrypted with a different cluster secret; set it again with `ashlar export keytab set`"))

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -32,9 +33,6 @@ const (
 	S3KeysMax       = 10000 // S3 keys in a cluster
 	S3KeyBucketsMax = 256   // entries of S3Key.Buckets
 )
-
-// s3VaultLabel derives the key for the secrets of S3 keys. It is part of the stored format.
-const s3VaultLabel = "ashlar s3 key 1"
 
 var (
 	s3AccessKey = lazyregexp.New(`^[A-Za-z0-9._@+-]{3,128}$`)
@@ -84,7 +82,7 @@ func (k *S3Key) Expired(now time.Time) bool { return !k.Expires.IsZero() && !now
 
 // Secret decrypts the secret access key with the cluster's secret from [Conn.Secret].
 func (k *S3Key) Secret(clusterSecret []byte) (string, error) {
-	secret, err := state.Unseal(clusterSecret, s3VaultLabel, k.Name, k.Sealed)
+	secret, err := vault.New(clusterSecret, vault.S3Key).Open(k.Name, k.Sealed)
 	if err != nil {
 		return "", ashlar.E("key", ashlar.Auth, k.Name, errors.New("the key was encrypted with a different cluster secret; revoke it and create it again"))
 	}
@@ -218,9 +216,7 @@ func (s *S3KeyCreator) Create(ctx context.Context, k *S3Key, secret string) (_ s
 	if err := s.resolve(ctx, k); err != nil {
 		return "", err
 	}
-	if k.Sealed, err = state.Seal(s.clusterSecret, s3VaultLabel, k.Name, []byte(secret)); err != nil {
-		return "", err
-	}
+	k.Sealed = vault.New(s.clusterSecret, vault.S3Key).Seal(k.Name, []byte(secret))
 	k.Created = time.Now().UTC()
 	value, err := json.Marshal(k)
 	if err != nil {

@@ -16,14 +16,11 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
-const (
-	// SMBUsersMax limits the local SMB users. Domain users do not count.
-	SMBUsersMax = 1024
-	// smbVaultLabel derives the key for SMB passwords. It is part of the stored format.
-	smbVaultLabel = "ashlar smb user 1"
-)
+// SMBUsersMax limits the local SMB users. Domain users do not count.
+const SMBUsersMax = 1024
 
 var smbUserName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_.-]{0,31}$`)
 
@@ -50,10 +47,7 @@ func SMBAccountUID(name string) uint32 {
 // Hash decrypts the NTOWFv1 hash of the password ([MS-NLMP] 3.3.1) with the secret from
 // [Conn.Secret].
 func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
-	v, err := state.NewVault(secret, smbVaultLabel)
-	if err != nil {
-		return nil, err
-	}
+	v := vault.New(secret, vault.SMBUser)
 	hash, err := v.Open(u.Name, u.Sealed)
 	if err != nil {
 		return nil, ashlar.E("user", ashlar.Auth, u.Name, errors.New("the password was encrypted with a different cluster secret; set it again with `ashlar smb user set`"))
@@ -110,10 +104,7 @@ func putSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, n
 			return ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("the account would have the same ID as %s; choose another name", u.Name))
 		}
 	}
-	v, err := state.NewVault(secret, smbVaultLabel)
-	if err != nil {
-		return err
-	}
+	v := vault.New(secret, vault.SMBUser)
 	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) {
 		u.Name, u.Sealed = name, v.Seal(name, hash)
 		if create != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
 // Targets is a consistent snapshot of the iSCSI configuration. [TargetStore] reads and changes it.
@@ -18,7 +18,7 @@ type Targets struct {
 	Portals  []*Portal  // oldest first
 
 	settings targetSettings
-	vault    state.Vault
+	vault    vault.Vault
 	docs     map[string]ashlar.Document // as they were read
 	needs    []ashlar.Document
 }

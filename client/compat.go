@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -152,12 +153,12 @@ func (c *Client) OpenFS(ctx context.Context, name string, drop func(ino ashlar.I
 
 // Deprecated: This is only for Ashlar's own services.
 func Seal(secret []byte, label, name string, text []byte) ([]byte, error) {
-	return state.Seal(secret, label, name, text)
+	return vault.New(secret, label).Seal(name, text), nil
 }
 
 // Deprecated: This is only for Ashlar's own services.
 func Unseal(secret []byte, label, name string, sealed []byte) ([]byte, error) {
-	return state.Unseal(secret, label, name, sealed)
+	return vault.New(secret, label).Open(name, sealed)
 }
 
 // Deprecated: This is only for Ashlar's own services.

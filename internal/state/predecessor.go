@@ -4,14 +4,13 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // PredecessorDocuments is the prefix of the records of the clusters that this cluster has replaced. The
 // rest of a name is the ID of that cluster's certificate authority.
 const PredecessorDocuments = "predecessor/"
-
-const successorKeyLabel = "ashlar successor key seal 1"
 
 type predecessor struct {
 	Sealed []byte `json:"sealed"`
@@ -20,9 +19,9 @@ type predecessor struct {
 // AddSuccessorKey stores the successor key from the authority of a predecessor.
 func AddSuccessorKey(ctx context.Context, docs ashlar.DocumentStore, secret []byte, authority wire.KeyID, key []byte) error {
 	name := PredecessorDocuments + authority.String()
-	return Edit(ctx, docs, name, func(p *predecessor, _ bool) (err error) {
-		p.Sealed, err = Seal(secret, successorKeyLabel, name, key)
-		return err
+	return Edit(ctx, docs, name, func(p *predecessor, _ bool) error {
+		p.Sealed = vault.New(secret, vault.SuccessorKey).Seal(name, key)
+		return nil
 	})
 }
 
@@ -41,7 +40,7 @@ func OpenSuccessorKey(d ashlar.Document, secret []byte) ([]byte, error) {
 	if err := Decode(d, &p); err != nil {
 		return nil, err
 	}
-	key, err := Unseal(secret, successorKeyLabel, d.Name, p.Sealed)
+	key, err := vault.New(secret, vault.SuccessorKey).Open(d.Name, p.Sealed)
 	if err != nil {
 		return nil, ashlar.E("decrypt", ashlar.Corrupt, "configuration record "+d.Name, err)
 	}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
 // Normalize validates settings and puts them into the form in which [Add] and [Set] store them.
@@ -56,7 +56,7 @@ func (j *Job) SecretKey(clusterSecret []byte) (string, error) {
 	if !j.IsS3() {
 		return "", nil
 	}
-	secretKey, err := state.Unseal(clusterSecret, sealLabel, j.sealName(), j.Sealed)
+	secretKey, err := vault.New(clusterSecret, vault.BackupStore).Open(j.sealName(), j.Sealed)
 	if err != nil {
 		return "", fmt.Errorf("cannot decrypt the S3 secret key of backup job %s: %w", j.Name, err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
 // The prefixes of a job's documents. Every node watches the first, so the others hold all that changes often.
@@ -36,7 +37,6 @@ const (
 	publicKeysMax  = 16
 	authoritiesMax = 32 << 10
 	daySeconds     = 24 * 60 * 60
-	sealLabel      = "ashlar backup store"
 )
 
 var namePattern = lazyregexp.New(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,31}$`)
@@ -153,7 +153,7 @@ func (j *Job) seal(ctx context.Context, cluster secretSource, secretKey string) 
 	}
 	secret, err := cluster.Secret(ctx)
 	if err == nil {
-		j.Sealed, err = state.Seal(secret, sealLabel, j.sealName(), []byte(secretKey))
+		j.Sealed = vault.New(secret, vault.BackupStore).Seal(j.sealName(), []byte(secretKey))
 	}
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
 // pollEvery is the pause between the requests of a caller that waits for a node.
@@ -283,6 +284,6 @@ func (j *Job) equals(ctx context.Context, cluster secretSource, added *Job, secr
 	if err != nil {
 		return false
 	}
-	key, err := state.Unseal(secret, sealLabel, j.sealName(), j.Sealed)
+	key, err := vault.New(secret, vault.BackupStore).Open(j.sealName(), j.Sealed)
 	return err == nil && string(key) == secretKey
 }

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
 // Kinds of receivers.
@@ -26,12 +26,8 @@ const (
 // ProgramsDir has the programs that may be receivers. It is beside a node's configuration.
 const ProgramsDir = "alert.d"
 
-const (
-	// sealLabel derives the key of credentials. It is part of the format.
-	sealLabel = "ashlar alert receiver 1"
-	// CredentialMax is the most bytes of a URL, password or token.
-	CredentialMax = 4096
-)
+// CredentialMax is the most bytes of a URL, password or token.
+const CredentialMax = 4096
 
 // Receiver is where messages go.
 type Receiver struct {
@@ -48,7 +44,7 @@ type Receiver struct {
 	Authorities string `json:"authorities,omitempty"`
 	// Bundle is set if Authorities is stored below bundlePrefix (since 0.7.0).
 	Bundle bool `json:"ca_bundle,omitempty"`
-	// Sealed is Credentials in JSON, by state.Seal, bound to Server.
+	// Sealed is Credentials in JSON, encrypted and bound to Server.
 	Sealed []byte `json:"sealed,omitempty"`
 
 	To    []string `json:"to,omitempty"`
@@ -136,8 +132,8 @@ func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
 	if err := r.check(); err != nil || cred == (Credentials{}) {
 		return err
 	}
-	r.Sealed, err = state.Seal(secret, sealLabel, r.Server, encode(cred))
-	return err
+	r.Sealed = vault.New(secret, vault.AlertReceiver).Seal(r.Server, encode(cred))
+	return nil
 }
 
 // Unseal decrypts the credentials of r.
@@ -145,7 +141,7 @@ func (r *Receiver) Unseal(secret []byte) (cred Credentials, err error) {
 	if r.Sealed == nil {
 		return cred, nil
 	}
-	b, err := state.Unseal(secret, sealLabel, r.Server, r.Sealed)
+	b, err := vault.New(secret, vault.AlertReceiver).Open(r.Server, r.Sealed)
 	if err != nil || json.Unmarshal(b, &cred) != nil {
 		return cred, errors.New("cannot decrypt the receiver's credentials, which were encrypted with another cluster secret or for another server: remove the receiver and add it again")
 	}

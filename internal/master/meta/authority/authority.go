@@ -26,11 +26,11 @@ type State struct {
 
 // Fields implements key.Record.
 func (s *State) Fields(c *wire.Codec) {
-	version := key.VersionSince(c, 1, 2)
+	rotated := key.Extended(c, s.Phase != wire.RotationNone || len(s.Bridges) > 0)
 	s.Trust.Fields(c)
 	wire.Blob(c, &s.Sealed, wire.KeyBytesMax)
 	wire.U32(c, &s.Keys)
-	if version >= 2 {
+	if rotated {
 		s.Rotation.Fields(c)
 		wire.Blob(c, &s.OtherSealed, wire.KeyBytesMax)
 	}
