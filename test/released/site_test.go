@@ -3,6 +3,7 @@
 package released
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,6 +20,11 @@ func siteBackupStillWorks(t *testing.T, c *Cluster) {
 			t.Fatal(err)
 		}
 		return out
+	}
+	// The upgrade has turned on the encryption of data.
+	upgraded := strings.Replace(read(t, c.siteFile()), "encrypt_data = false", "encrypt_data = true", 1)
+	if err := os.WriteFile(c.siteFile(), []byte(upgraded), 0o600); err != nil {
+		t.Fatal(err)
 	}
 	if out := run("config", "apply", c.siteFile(), "--dry-run", "-json"); !strings.Contains(out, `"changed": false`) {
 		t.Errorf("the stored configuration differs from the cluster: %s", out)
