@@ -260,3 +260,36 @@ func FuzzImageDiff(f *testing.F) {
 		}
 	})
 }
+
+// partlyReadable is an image of zeros whose second MiB cannot be read.
+type partlyReadable struct {
+	device
+	size uint64
+	err  error
+}
+
+func (d partlyReadable) Size() uint64 { return d.size }
+
+func (partlyReadable) Data(context.Context, uint64, uint64) ([][2]uint64, error) { return nil, nil }
+
+func (d partlyReadable) ReadAt(_ context.Context, _ []byte, off uint64) error {
+	if off == diffSampleSize {
+		return d.err
+	}
+	return nil
+}
+
+func TestAnUnreadableSampleIsLeftOutOfADiff(t *testing.T) {
+	sample := func(kind ashlar.Kind) ([]imageSample, error) {
+		older := partlyReadable{size: 3 * diffSampleSize, err: ashlar.E("read", kind, "", nil)}
+		return sampleBase(t.Context(), &Image{d: older}, &Image{d: partlyReadable{}})
+	}
+	for _, kind := range []ashlar.Kind{ashlar.IO, ashlar.Corrupt} {
+		if got, err := sample(kind); err != nil || len(got) != 2 || got[0].Offset != 0 || got[1].Offset != 2*diffSampleSize {
+			t.Errorf("with the error %v, the samples are %v: %v", kind, got, err)
+		}
+	}
+	if _, err := sample(ashlar.NoSession); !errors.Is(err, ashlar.NoSession) {
+		t.Errorf("an expired session gives %v", err)
+	}
+}

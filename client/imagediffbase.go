@@ -23,20 +23,23 @@ type imageSample struct {
 	CRC    uint32 `json:"crc"`    // CRC-32C
 }
 
-// sampleBase divides the older snapshot of a diff into equal parts, and returns a sample of each.
+// sampleBase divides the older snapshot of a diff into equal parts, and returns a sample of each. It leaves
+// out a sample that has an unreadable block, because the diff does not need that block.
 func sampleBase(ctx context.Context, older, newer *Image) (samples []imageSample, _ error) {
 	size, buf := older.Size(), make([]byte, diffSampleSize)
 	part := (size + diffSamples*diffSampleSize - 1) / (diffSamples * diffSampleSize) * diffSampleSize
 	for start := uint64(0); start < size; start += part {
+		var s imageSample
 		off, err := firstInUse(ctx, older, newer, start, min(part, transferLook, size-start))
-		if err != nil {
+		if err == nil {
+			s, err = older.sample(ctx, off-off%diffSampleSize, buf)
+		}
+		switch {
+		case err == nil:
+			samples = append(samples, s)
+		case !errors.Is(err, ashlar.IO) && !errors.Is(err, ashlar.Corrupt):
 			return nil, err
 		}
-		s, err := older.sample(ctx, off-off%diffSampleSize, buf)
-		if err != nil {
-			return nil, err
-		}
-		samples = append(samples, s)
 	}
 	return samples, nil
 }

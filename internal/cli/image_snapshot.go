@@ -387,7 +387,8 @@ func importDiff(ctx context.Context, g *global, file, name string) error {
 		if err != nil {
 			return err
 		}
-		g.sayf("image %s now matches %s@%s, and has a snapshot of that name", name, d.Image, d.To.Name)
+		// The image need not equal its source, because the first base is compared only by samples.
+		g.sayf("image %s now has the changes of %s from snapshot %s to %s, and the snapshot %[4]s", name, d.Image, d.From.Name, d.To.Name)
 		return nil
 	})
 }
