@@ -65,6 +65,10 @@ recently deleted files can reappear. Information that only the masters stored is
 not recovered. This includes empty files, directories without files, links and
 extended attributes.
 
+The permissions of directories and all ACLs are lost too, so new directories
+get the mode 0700. Set their owners and modes before users return. A file
+without such a directory above it is accessible only to its owner.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable, exitDamaged),
 		Example: `  ashlar inspect rebuild /mnt/disk1 /mnt/disk2 /mnt/disk3
   ashlar inspect rebuild --into-volume main /mnt/disk*
@@ -183,6 +187,9 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 		}
 	} else {
 		printRebuild(g, r)
+		if (root != nil || o.volume != "") && len(found) > 0 {
+			g.sayf("the new directories are private, because the disks do not record their permissions; set their owners and modes before users return")
+		}
 		for _, v := range others {
 			g.sayf("the files of volume %s were not recovered; to recover them, run: ashlar inspect rebuild --into-volume NAME --from-volume %s ...", v, v)
 		}

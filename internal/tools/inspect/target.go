@@ -27,6 +27,10 @@ type Output interface {
 	Abort()
 }
 
+// DirMode is the mode of the directories of extracted files. The disks do not record the permissions of
+// directories, nor ACLs, so only a private directory keeps the files from being exposed.
+const DirMode = 0o700
+
 // ErrThere says that a file is there already, as it would be extracted.
 var ErrThere = errors.New("the file already exists")
 
@@ -36,7 +40,7 @@ type Dir struct{ Root *os.Root }
 
 // Create implements Target.
 func (d Dir) Create(f *File) (Output, error) {
-	if err := d.Root.MkdirAll(path.Dir(f.Place), 0o755); err != nil {
+	if err := d.Root.MkdirAll(path.Dir(f.Place), DirMode); err != nil {
 		return nil, err
 	}
 	w, err := d.Root.OpenFile(f.Place, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

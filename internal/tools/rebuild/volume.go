@@ -38,7 +38,7 @@ type volumeTarget struct {
 func (t *volumeTarget) Create(f *inspect.File) (inspect.Output, error) {
 	name := strings.TrimPrefix(f.Place, t.from+"/")
 	if dir := path.Dir(name); dir != "." {
-		if err := t.v.MkdirAll(dir, 0o755); err != nil {
+		if err := t.v.MkdirAll(dir, inspect.DirMode); err != nil {
 			return nil, err
 		}
 	}
@@ -137,7 +137,11 @@ func (w *volumeFile) Finish(f *inspect.File) error {
 	if err = errors.Join(err, w.Close()); err != nil {
 		return err
 	}
-	owner := errors.Join(w.v.Chown(w.name, int(f.UID), int(f.GID)), w.v.Chmod(w.name, f.FileMode()))
+	mode := f.FileMode()
+	if !w.inPrivateDirectory() {
+		mode &^= 0o077
+	}
+	owner := errors.Join(w.v.Chown(w.name, int(f.UID), int(f.GID)), w.v.Chmod(w.name, mode))
 	if owner != nil {
 		f.Result.Owner = owner.Error()
 	}
@@ -151,6 +155,18 @@ func (w *volumeFile) Finish(f *inspect.File) error {
 		return w.v.SetXattr(w.name, markAttr, fmt.Appendf(nil, gapMark, identity(f), len(f.Parts), f.ModTime().UnixNano()), 0)
 	}
 	return w.v.RemoveXattr(w.name, markAttr)
+}
+
+// inPrivateDirectory reports whether a directory above the file admits only its owner. Otherwise the
+// recorded mode is not safe, because an ACL or a directory of the lost volume may have restricted it.
+func (w *volumeFile) inPrivateDirectory() bool {
+	for dir := path.Dir(w.name); ; dir = path.Dir(dir) {
+		if st, err := w.v.Stat(dir); err == nil && st.Mode()&0o011 == 0 {
+			return true
+		} else if dir == "." {
+			return false
+		}
+	}
 }
 
 // Abort implements inspect.Output.

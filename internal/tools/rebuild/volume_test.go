@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"errors"
+	"io/fs"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -44,6 +45,13 @@ func TestARunWithMoreChunksReportsTheFileAndDoesNotOverwriteIt(t *testing.T) {
 		t.Helper()
 		if got, err := v.ReadFile(name); string(got) != contents {
 			t.Errorf("%s has %q, want %q: %v", name, got, contents, err)
+		}
+	}
+
+	f.Check(errors.Join(run("top", "a"), run("dir/file", "a")))
+	for name, mode := range map[string]fs.FileMode{"top": 0o600, "dir": 0o700, "dir/file": 0o644} {
+		if info, err := v.Stat(name); err != nil || info.Mode().Perm() != mode {
+			t.Errorf("%s is %v, want the mode %v: %v", name, info, mode, err)
 		}
 	}
 

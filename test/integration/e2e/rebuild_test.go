@@ -107,6 +107,9 @@ func (c *cluster) tree(want map[string]wrote) {
 	put := func(name string, size int) {
 		n := len(want)
 		w := wrote{make([]byte, size), 1000 + n, 2000 + n, os.FileMode(0o600 + n%0o200), made.Add(time.Duration(n) * time.Hour)}
+		if !strings.Contains(name, "/") { // no rebuilt directory protects it, so it returns private
+			w.mode &^= 0o077
+		}
 		for k := range w.data {
 			w.data[k] = byte(rng.Uint32())
 		}
