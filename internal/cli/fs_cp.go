@@ -18,13 +18,19 @@ an existing directory, the files are copied into it. With more than one FROM, it
 must be one. A FIFO, socket or device stops the copy.
 
 A new file gets the permissions of its source, less the umask for a local copy.
-A new directory also gets u+rwx. Sparse files stay sparse. When the command
+A new directory also gets u+rwx. A copy in another group, or without the ACL of
+its source, loses the permissions that would admit further users. Without -a, an
+existing file keeps its permissions.
+
+With -r, -a or more than one FROM, a symbolic or hard link in the destination is
+replaced with a separate file. Sparse files stay sparse. When the command
 succeeds, the files that it wrote to a volume are on stable storage.
 
 With -a, the copy also has the mode, times, hard links, ACLs and extended
 attributes of its source. If root runs the command, the copy has the same owner
-too. A file with another owner loses its setuid and setgid bits. If the
-destination refuses an attribute, the command copies the rest and then fails.
+too. A file with another owner loses its setuid and setgid bits. An existing
+destination keeps its Windows ACL if the source has none. If the destination
+refuses an attribute, the command copies the rest and then fails.
 
 The command fails if FROM changes during the copy. If FROM is in use, copy a
 snapshot of it ("ashlar fs snapshot"). You cannot copy a file onto itself, or a

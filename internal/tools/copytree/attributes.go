@@ -15,9 +15,6 @@ import (
 // selinuxLabel is assigned by the policy of the machine that uses a file, so it is not copied.
 const selinuxLabel = "security.selinux"
 
-// windowsACL is where Samba stores a file's ACL.
-const windowsACL = "security.NTACL"
-
 // omissions records the attributes that the destination has refused. The copy continues without them.
 type omissions struct {
 	count int
@@ -44,10 +41,12 @@ func needsRoot(err error) bool { return os.Geteuid() != 0 && errors.Is(err, fs.E
 
 // attributes copies the owner, extended attributes, mode and times of a file. The order matters: a new owner
 // clears the setuid bit and the capabilities, and the final mode may forbid setting attributes.
-func (c *Copier) attributes(src, dst Path, fi fs.FileInfo) error {
+func (c *Copier) attributes(src, dst Path, fi fs.FileInfo, l limits) error {
 	st := statOf(fi)
 	mode := fi.Mode() & (fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky)
+	keepsGroup := true
 	if err := dst.tree.Lchown(dst.name, st.uid, st.gid); err != nil {
+		keepsGroup = dst.tree.Lchown(dst.name, -1, st.gid) == nil
 		if !needsRoot(err) && !errors.Is(err, errors.ErrUnsupported) {
 			c.omitted.add("the owner", dst, err)
 		}
@@ -61,7 +60,12 @@ func (c *Copier) attributes(src, dst Path, fi fs.FileInfo) error {
 		}
 		return nil
 	}
-	lostACL, err := c.xattrs(src, dst, fi.IsDir())
+	granted := l[0]
+	if !keepsGroup {
+		granted = granted.InGroup(acl.UnknownGroup)
+		mode = mode&^fs.ModePerm | fs.FileMode(granted.Mode)
+	}
+	lostACL, err := c.xattrs(src, dst, fi.IsDir(), granted.ACL)
 	if err != nil {
 		return fmt.Errorf("cannot copy the extended attributes of %s to %s: %w", src.text, dst.text, err)
 	}
@@ -76,13 +80,14 @@ func (c *Copier) attributes(src, dst Path, fi fs.FileInfo) error {
 
 // describesSource reports whether a copy may have an extended attribute only if its source has it. A new file
 // inherits ACLs from its directory, and an overwritten one has the attributes of its old contents. An existing
-// directory keeps its other entries, so it also keeps the attributes that grant no access.
+// directory keeps its other entries, so it also keeps the attributes that grant no access. A Windows ACL stays,
+// because it can deny access that the mode allows, and cannot allow more than the mode and the POSIX ACL.
 func describesSource(name string, isDir bool) bool {
-	return name == acl.Access || name == acl.Default || name == windowsACL || !isDir && strings.HasPrefix(name, "user.")
+	return name == acl.Access || name == acl.Default || !isDir && strings.HasPrefix(name, "user.")
 }
 
-// xattrs copies the extended attributes, which include the ACLs. It reports whether the access ACL was refused.
-func (c *Copier) xattrs(src, dst Path, isDir bool) (lostACL bool, _ error) {
+// xattrs copies the extended attributes, with access as the access ACL. It reports whether that ACL was refused.
+func (c *Copier) xattrs(src, dst Path, isDir bool, access acl.List) (lostACL bool, _ error) {
 	names, err := src.tree.ListXattr(src.name)
 	if err != nil {
 		return false, err
@@ -106,6 +111,9 @@ func (c *Copier) xattrs(src, dst Path, isDir bool) (lostACL bool, _ error) {
 		value, err := src.tree.GetXattr(src.name, name)
 		if err != nil {
 			return false, err
+		}
+		if name == acl.Access && access != nil {
+			value = access.Encode()
 		}
 		err = dst.tree.SetXattr(dst.name, name, value, 0)
 		if err != nil && !(strings.HasPrefix(name, "security.") && needsRoot(err)) {

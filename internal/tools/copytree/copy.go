@@ -132,42 +132,63 @@ func (c *Copier) copy(ctx context.Context, src, dst Path, at place) error {
 	if c.o.Archive && c.linked(src, dst, fi) {
 		return nil
 	}
-	if err := c.unshare(src, dst, fi, at); err != nil {
-		return err
+	var l limits
+	var isNew bool
+	if fi.IsDir() || fi.Mode().IsRegular() {
+		if l, isNew, err = c.prepare(src, dst, fi, at); err != nil {
+			return err
+		}
 	}
 	switch {
 	case fi.IsDir():
-		err = c.dir(ctx, src, dst, fi)
+		err = c.dir(ctx, src, dst, l)
 	case fi.Mode()&fs.ModeSymlink != 0:
 		err = symlink(src, dst)
 	case fi.Mode().IsRegular():
-		err = c.file(src, dst, fi)
+		err = c.file(src, dst, fi, l, isNew)
 	default:
 		err = ashlar.E("cp", ashlar.Unsupported, src.text, errors.New("only regular files, directories and symbolic links can be copied"))
 	}
 	if err != nil || !c.o.Archive {
 		return err
 	}
-	return c.attributes(src, dst, fi)
+	return c.attributes(src, dst, fi, l)
 }
 
-// initialMode returns the mode with which a copy is created. With Archive, the copy is private until it
-// has its owner and ACL.
-func (c *Copier) initialMode(fi fs.FileInfo) fs.FileMode {
-	if c.o.Archive {
-		return 0o600
+// prepare makes an existing destination ready for the copy of a file or directory. It returns the limits of
+// the copy's permissions, and reports whether the destination has to be created.
+func (c *Copier) prepare(src, dst Path, fi fs.FileInfo, at place) (l limits, isNew bool, err error) {
+	source, err := permissionsOf(src, fi)
+	if l = (limits{source}); err != nil || at == inNewDirectory {
+		return l, true, err
 	}
-	return fi.Mode().Perm()
+	existing, statErr := dst.tree.Stat(dst.name)
+	if statErr == nil && !c.o.Archive {
+		replaced, err := permissionsOf(dst, existing)
+		if err != nil {
+			return nil, false, err
+		}
+		l = append(l, replaced)
+	}
+	if removed, err := c.unshare(src, dst, fi, at); removed || err != nil || statErr != nil {
+		return l, true, err
+	}
+	if existing.IsDir() != fi.IsDir() { // the copy fails
+		return l, false, nil
+	}
+	return l, false, c.closeExisting(dst, existing, source)
 }
 
-func (c *Copier) dir(ctx context.Context, src, dst Path, fi fs.FileInfo) error {
+func (c *Copier) dir(ctx context.Context, src, dst Path, l limits) error {
 	const ownerAccess = 0o700 // so that its entries can be created
 	at := inNewDirectory
-	if err := dst.tree.Mkdir(dst.name, c.initialMode(fi)|ownerAccess); err != nil {
+	if err := dst.tree.Mkdir(dst.name, c.initialMode(l)|ownerAccess); err != nil {
 		if have, serr := dst.tree.Stat(dst.name); serr != nil || !have.IsDir() {
 			return err
 		}
 		at = inExistingDirectory
+	} else if err := c.completeMode(dst, l); err != nil {
+		return err
 	}
 	ds, err := src.tree.ReadDir(src.name)
 	if err != nil {

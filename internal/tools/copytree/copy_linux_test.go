@@ -150,3 +150,66 @@ func TestAnArchiveCopyKeepsTheTimesAndHardLinksOfSymbolicLinks(t *testing.T) {
 		t.Errorf("one file: %v, modified at %v; want one file, modified at %v", os.SameFile(a, b), a.ModTime(), then)
 	}
 }
+
+func wantMode(t *testing.T, name string, want os.FileMode) {
+	t.Helper()
+	if fi, err := os.Stat(name); err != nil {
+		t.Error(err)
+	} else if fi.Mode().Perm() != want {
+		t.Errorf("%s has the mode %v, want %v", name, fi.Mode().Perm(), want)
+	}
+}
+
+// treeWithWindowsACLs has a Windows ACL on every file. Only root could set a real one.
+type treeWithWindowsACLs struct {
+	localTree
+	removed *[]string
+}
+
+func (treeWithWindowsACLs) ListXattr(string) ([]string, error) { return []string{acl.Windows}, nil }
+
+func (t treeWithWindowsACLs) RemoveXattr(name, _ string) error {
+	*t.removed = append(*t.removed, name)
+	return nil
+}
+
+func TestAnArchiveCopyLeavesTheWindowsACLsOfItsDestination(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFiles(t, "src/a", "dst/src/a")
+	var removed []string
+	if err := run(t, Options{Archive: true}, Path{treeWithWindowsACLs{removed: &removed}, "dst", "dst"}, Local("src")); err != nil || len(removed) > 0 {
+		t.Errorf("the copy has removed the Windows ACLs of %v: %v", removed, err)
+	}
+}
+
+func TestAnArchiveCopyClosesItsDestinationBeforeItWrites(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFiles(t, "src/a", "dst/src/a")
+	if err := errors.Join(os.Chmod("src", 0o750), os.Chmod("src/a", 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	opened := false
+	from := changingTree{onOpen: func() error {
+		opened = true
+		wantMode(t, "dst/src", 0o750)
+		wantMode(t, "dst/src/a", 0o600)
+		return nil
+	}}
+	if err := run(t, Options{Archive: true}, Local("dst"), Path{from, "src", "src"}); err != nil || !opened {
+		t.Fatalf("the copy has not read its source: %v", err)
+	}
+}
+
+func TestAPlainCopyAdmitsNoFurtherUsers(t *testing.T) {
+	t.Chdir(t.TempDir())
+	defer syscall.Umask(syscall.Umask(0o022))
+	writeFiles(t, "src/acl", "src/shared", "src/new/shared", "src/public", "dst/src/public")
+	setXattr(t, "src/acl", acl.Access, privateACL)
+	err := errors.Join(os.Chmod("src/shared", 0o660), os.Chmod("src/new", 0o770), os.Chmod("dst/src/public", 0o600))
+	if err = errors.Join(err, run(t, Options{Recursive: true}, Local("dst"), Local("src"))); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]os.FileMode{"acl": 0o600, "shared": 0o640, "new": 0o750, "public": 0o600} {
+		wantMode(t, "dst/src/"+name, want)
+	}
+}

@@ -12,20 +12,22 @@ import (
 const copyBuffer = 1 << 20
 
 // file copies the contents of a regular file.
-func (c *Copier) file(src, dst Path, fi fs.FileInfo) error {
+func (c *Copier) file(src, dst Path, fi fs.FileInfo, l limits, isNew bool) error {
 	c.progress.File(path.Base(src.name))
 	in, err := src.tree.open(src.name)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	out, err := dst.tree.create(dst.name, c.initialMode(fi))
+	out, err := dst.tree.create(dst.name, c.initialMode(l))
 	if err != nil {
 		return err
 	}
 	existing, err := out.Stat()
 	if err == nil && existing.Size() > 0 {
 		err = truncateCopy(out, in, src, dst, existing)
+	} else if err == nil && isNew {
+		err = c.completeMode(dst, l)
 	}
 	if err != nil {
 		return errors.Join(err, out.Close())

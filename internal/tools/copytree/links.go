@@ -19,30 +19,29 @@ const (
 
 // unshare removes a link at dst through which the copy of src would overwrite another file. Like cp(1), it
 // follows a symbolic link that the user has named, such as /dev/stdout.
-func (c *Copier) unshare(src, dst Path, fi fs.FileInfo, at place) error {
-	oneFile := c.o == Options{} && len(c.from) == 1
-	if at == inNewDirectory || oneFile || fi.Mode()&fs.ModeSymlink != 0 {
-		return nil
+func (c *Copier) unshare(src, dst Path, fi fs.FileInfo, at place) (removed bool, _ error) {
+	if oneFile := c.o == (Options{}) && len(c.from) == 1; oneFile {
+		return false, nil
 	}
 	existing, err := dst.tree.Lstat(dst.name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return false, nil
 	} else if err != nil {
-		return err
+		return false, err
 	}
 	symbolic := at != named && existing.Mode()&fs.ModeSymlink != 0
 	hard := fi.Mode().IsRegular() && existing.Mode().IsRegular() && statOf(existing).links > 1
 	if !symbolic && !hard {
-		return nil
+		return false, nil
 	}
 	if fi.IsDir() { // the link may lead to data that the user keeps elsewhere
-		return cmderr.Hintf(ashlar.E("cp", ashlar.NotDir, dst.text, errors.New("cannot copy a directory onto a symbolic link")),
+		return false, cmderr.Hintf(ashlar.E("cp", ashlar.NotDir, dst.text, errors.New("cannot copy a directory onto a symbolic link")),
 			"remove the link, or copy %s separately", src.text)
 	}
 	if target, err := dst.tree.Stat(dst.name); err == nil && sameFile(src, dst, fi, target) {
-		return sameFileError(src, dst)
+		return false, sameFileError(src, dst)
 	}
-	return dst.tree.Remove(dst.name)
+	return true, dst.tree.Remove(dst.name)
 }
 
 func symlink(src, dst Path) error {

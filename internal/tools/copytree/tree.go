@@ -49,6 +49,7 @@ type tree interface {
 	GetXattr(name, attr string) ([]byte, error)
 	SetXattr(name, attr string, value []byte, flags int) error
 	RemoveXattr(name, attr string) error
+	umask() fs.FileMode
 }
 
 // readableFile is a file that open has opened.
@@ -72,6 +73,8 @@ type remoteTree struct{ *client.Volume }
 func (t remoteTree) create(name string, mode fs.FileMode) (writableFile, error) {
 	return t.OpenFile(name, os.O_CREATE|os.O_WRONLY, mode)
 }
+
+func (remoteTree) umask() fs.FileMode { return 0 }
 
 func (t remoteTree) open(name string) (readableFile, error) { return t.OpenFile(name, os.O_RDONLY, 0) }
 
