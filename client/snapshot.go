@@ -17,6 +17,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -283,12 +284,9 @@ func (s *snapshot) inParallel(walk func(*errgroup.Group) error) error {
 func (s *snapshot) finish() error {
 	for _, d := range slices.Backward(s.dirs) {
 		s.finished++
-		err := s.xattrs(d.a.Inode, d.dst)
+		err := s.attributes(&d.a, d.dst, true)
 		if isGone(err) && !wire.InSnapshot(d.a.Inode) { // and with it the list that says who may enter: it stays closed
 			continue
-		}
-		if err == nil {
-			err = s.attributes(&d.a, d.dst)
 		}
 		if err == nil {
 			err = s.objectMetadata(&d.a, d.dst)
@@ -411,7 +409,7 @@ func (s *snapshot) fileInOtherQuota(l *linked, a *ashlar.Attr, src string, dst e
 func (s *snapshot) leaf(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, err error) {
 	v := s.v
 	var made ashlar.Attr
-	m := &wire.Make{Parent: dst.dir, Name: dst.name, Type: a.Type, Mode: a.Mode, Rdev: a.Rdev, Exclusive: true}
+	m := &wire.Make{Parent: dst.dir, Name: dst.name, Type: a.Type, Mode: a.Mode &^ 0o077, Rdev: a.Rdev, Exclusive: true}
 	switch a.Type {
 	case ashlar.TypeFile:
 		made, err = v.fs.Clone(v.ctx, v.cred, &wire.Clone{Source: a.Inode, Parent: dst.dir, Name: dst.name})
@@ -426,10 +424,7 @@ func (s *snapshot) leaf(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, 
 		made, err = v.fs.Make(v.ctx, v.cred, m)
 	}
 	if err == nil && a.Type != ashlar.TypeFile {
-		if wire.InSnapshot(a.Inode) {
-			err = s.xattrs(a.Inode, made.Inode)
-		}
-		err = cmp.Or(err, s.attributes(a, made.Inode))
+		err = s.attributes(a, made.Inode, wire.InSnapshot(a.Inode) || a.Flags&ashlar.HasACL != 0)
 	}
 	if err == nil {
 		s.made(src)
@@ -445,24 +440,53 @@ func unlessRefused(err error) error {
 	return err
 }
 
-// attributes gives an inode owner, mode and times, as far as the caller may.
-func (s *snapshot) attributes(a *ashlar.Attr, dst ashlar.Inode) error {
+// attributes gives an inode its owner, extended attributes, mode and times, as far as the caller may. In another
+// group, the inode loses the permissions that would admit further users.
+func (s *snapshot) attributes(a *ashlar.Attr, dst ashlar.Inode, withXattrs bool) error {
 	v := s.v
-	_, err := v.fs.SetAttr(v.ctx, v.cred, &wire.SetAttr{Inode: dst, Valid: wire.SetUID | wire.SetGID, UID: a.UID, GID: a.GID})
-	if err = unlessRefused(err); err != nil {
+	have, err := v.fs.SetAttr(v.ctx, v.cred, &wire.SetAttr{Inode: dst, Valid: wire.SetUID | wire.SetGID, UID: a.UID, GID: a.GID})
+	if err != nil && unlessRefused(err) == nil {
+		have, err = v.fs.SetAttr(v.ctx, v.cred, &wire.SetAttr{Inode: dst, Valid: wire.SetGID, GID: a.GID})
+	}
+	if unlessRefused(err) != nil {
 		return err
 	}
-	m := &wire.SetAttr{Inode: dst, Valid: wire.SetMode | wire.SetAtime | wire.SetMtime, Mode: a.Mode, Atime: a.Atime, Mtime: a.Mtime}
-	if a.Type == ashlar.TypeSymlink {
-		m.Valid, m.Mode = wire.SetAtime|wire.SetMtime, 0
+	granted := acl.Permissions{GID: a.GID, Mode: a.Mode}
+	if err != nil {
+		if granted.ACL, err = v.accessACL(a); err != nil {
+			return err
+		}
+		granted = granted.InGroup(acl.UnknownGroup)
+	}
+	if withXattrs {
+		if err := s.xattrs(a.Inode, dst, granted.ACL); err != nil {
+			return err
+		}
+	}
+	m := &wire.SetAttr{Inode: dst, Valid: wire.SetAtime | wire.SetMtime, Atime: a.Atime, Mtime: a.Mtime}
+	// Setting even the same mode would close the private directory of a bucket to S3 keys.
+	if a.Type != ashlar.TypeSymlink && (have.Inode == 0 || have.Mode != granted.Mode) {
+		m.Valid, m.Mode = m.Valid|wire.SetMode, granted.Mode
 	}
 	_, err = v.fs.SetAttr(v.ctx, v.cred, m)
 	return err
 }
 
+// accessACL returns the access ACL of an inode, or nil.
+func (v *Volume) accessACL(a *ashlar.Attr) (acl.List, error) {
+	if a.Flags&ashlar.HasACL == 0 {
+		return nil, nil
+	}
+	value, err := v.fs.GetXattr(v.ctx, v.cred, a.Inode, acl.Access)
+	if err != nil {
+		return nil, err
+	}
+	return acl.Parse(value)
+}
+
 // xattrs copies the extended attributes that the caller may read and set. It removes the others from dst,
-// such as the access control lists that dst has inherited from its directory.
-func (s *snapshot) xattrs(src, dst ashlar.Inode) error {
+// such as the access control lists that dst has inherited from its directory. access, unless nil, replaces the access ACL.
+func (s *snapshot) xattrs(src, dst ashlar.Inode, access acl.List) error {
 	v := s.v
 	names, err := v.fs.ListXattr(v.ctx, v.cred, src)
 	if err == nil {
@@ -470,6 +494,9 @@ func (s *snapshot) xattrs(src, dst ashlar.Inode) error {
 	}
 	for _, n := range names {
 		value, err := v.fs.GetXattr(v.ctx, v.cred, src, n)
+		if n == acl.Access && access != nil {
+			value = access.Encode()
+		}
 		if err == nil {
 			err = v.fs.SetXattr(v.ctx, v.cred, dst, n, value, 0)
 		}

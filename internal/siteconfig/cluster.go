@@ -25,8 +25,9 @@ type cluster struct {
 	warn    func(string)
 	s3Keys  *admin.S3KeyCreator // nil until the first S3 key is created
 
-	keys        *keyIndex       // see review.knownKeys
-	fileBuckets map[string]bool // the buckets that the file lists
+	keys        *keyIndex          // see review.knownKeys
+	fileBuckets map[string]bool    // the buckets that the file lists
+	newBuckets  map[directory]bool // the directories of the buckets that the file creates
 }
 
 func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*cluster, error) {
@@ -42,7 +43,7 @@ func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*clu
 		return nil, ashlar.E("read the configuration", ashlar.Permission, "", errors.New("this needs an administrator key"))
 	}
 	status, err := conn.Summary(ctx)
-	return &cluster{client: c, conn: conn, docs: conn, sources: c, secret: secret, status: status, warn: warn}, err
+	return &cluster{client: c, conn: conn, docs: conn, sources: c, secret: secret, status: status, warn: warn, newBuckets: map[directory]bool{}}, err
 }
 
 func (c *cluster) warnf(format string, a ...any) {

@@ -1,6 +1,7 @@
 package siteconfig
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -60,7 +62,7 @@ func (c *cluster) locate(ctx context.Context, dir directory, create bool) (locat
 			if !create {
 				break
 			}
-			a, err = fs.Make(ctx, ashlar.Cred{}, &wire.Make{Parent: at.inode, Name: name, Type: ashlar.TypeDir, Mode: 0o755, Exclusive: true})
+			a, err = makeDirectory(ctx, fs, at.inode, name, c.newBuckets[next])
 			if errors.Is(err, ashlar.Exist) { // another client was faster
 				a, err = fs.Lookup(ctx, ashlar.Cred{}, at.inode, name)
 			}
@@ -74,6 +76,31 @@ func (c *cluster) locate(ctx context.Context, dir directory, create bool) (locat
 		at.inode, at.missing = a.Inode, at.missing[1:]
 	}
 	return at, nil
+}
+
+// makeDirectory creates a directory for root. The directory of a new bucket is private, as if the bucket had created it.
+func makeDirectory(ctx context.Context, fs *file.FS, parent ashlar.Inode, name string, forBucket bool) (ashlar.Attr, error) {
+	mode := uint16(0o755)
+	m := &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: mode, Exclusive: true}
+	if forBucket {
+		m.Mode = 0o700
+	}
+	a, err := fs.Make(ctx, ashlar.Cred{}, m)
+	if err != nil || !forBucket {
+		return a, err
+	}
+	if a.Flags&ashlar.HasDefaultACL != 0 {
+		value, err := fs.GetXattr(ctx, ashlar.Cred{}, a.Inode, acl.Default)
+		inherited, parseErr := acl.Parse(value)
+		if err = cmp.Or(err, parseErr); err != nil || len(inherited) == 0 {
+			return a, err
+		}
+		mode &= inherited.Mode()
+	}
+	if err := fs.SetXattr(ctx, ashlar.Cred{}, a.Inode, wire.BucketModeXattr, wire.BucketModeValue(mode), 0); err != nil {
+		return a, err
+	}
+	return a, fs.Sync(ctx)
 }
 
 func (c *cluster) makeDirectories(ctx context.Context, all []directory) error {

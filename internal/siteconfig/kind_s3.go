@@ -198,6 +198,7 @@ func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
 	_, err := r.claimDirectory(ctx, directory{b.Volume, b.Path})
 	if err == nil {
 		r.bucketDirs[b.Source()] = b.Name
+		r.live.newBuckets[directory{b.Volume, b.Path}] = true
 	}
 	return err
 }

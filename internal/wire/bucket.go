@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"strconv"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 // Messages about buckets as a whole. docs/internals/protocol/buckets.md describes the rules.
 
@@ -36,6 +40,14 @@ const (
 	SubjectVersion = "version"
 	SubjectUpload  = "upload"
 )
+
+// BucketModeXattr holds the permissions that S3 requests see on the private directory of a bucket.
+const BucketModeXattr = "trusted.ashlar.s3.mode"
+
+// BucketModeValue returns the value of BucketModeXattr for a mode.
+func BucketModeValue(mode uint16) []byte {
+	return strconv.AppendUint(nil, uint64(mode&ashlar.ModePerm), 8)
+}
 
 // BucketMessage is the body of an operation on a bucket or its objects.
 type BucketMessage interface {

@@ -273,6 +273,7 @@ type PutObject struct {
 	Lock      ObjectLock
 	If        Condition
 	Revision  uint64
+	Source    ashlar.Inode // the file that was copied, or 0. The object gets no further readers
 }
 
 // Kind implements Message.
@@ -289,6 +290,7 @@ func (m *PutObject) Fields(c *Codec) {
 	CodeObjectLock(c, &m.Lock)
 	m.If.fields(c)
 	U64(c, &m.Revision)
+	U64(c, &m.Source)
 }
 
 // GetObject looks up a version of a key. The reply is a BucketObject, which may be a delete marker.

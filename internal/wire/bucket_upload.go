@@ -156,7 +156,8 @@ func (m *ClaimPart) Fields(c *Codec) {
 // same number. The reply is Empty.
 type CommitPart struct {
 	UploadRef
-	Part Part
+	Part   Part
+	Source ashlar.Inode // as in PutObject
 }
 
 // Kind implements Message.
@@ -166,6 +167,7 @@ func (*CommitPart) Kind() Kind { return kindCommitPart }
 func (m *CommitPart) Fields(c *Codec) {
 	m.UploadRef.fields(c)
 	CodePart(c, &m.Part)
+	U64(c, &m.Source)
 }
 
 // ListParts lists up to Limit parts whose numbers are above After. The reply is an Upload.

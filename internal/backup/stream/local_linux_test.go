@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
 func TestARestoreDoesNotFollowItsOwnSymbolicLinks(t *testing.T) {
@@ -106,6 +107,20 @@ func TestARestoreFailsAfterAllFilesIfTheTargetRefusesAnAttribute(t *testing.T) {
 	}
 	_, err := os.Stat(dir + "/second")
 	check(t, err)
+}
+
+func TestAFileWhoseACLIsRefusedDoesNotGiveItsMaskToTheGroup(t *testing.T) {
+	dir, records := t.TempDir(), tree(Record{Name: "file", Type: ashlar.TypeFile})
+	// Linux refuses the entry without a user ID, as some file systems refuse every ACL.
+	l := acl.List{{Tag: acl.Owner}, {Tag: acl.User, Perm: 6, ID: acl.NoID}, {Tag: acl.Group}, {Tag: acl.Mask}, {Tag: acl.Other}}.WithMode(0o660)
+	records[1].Mode, records[1].Xattrs = 0o660, []Xattr{{acl.Access, l.Encode()}}
+	if _, err := RestoreDirectory(t.Context(), records, dir, RestoreOptions{}); err == nil {
+		t.Error("the restore has succeeded without the ACL")
+	}
+	info, err := os.Stat(dir + "/file")
+	if check(t, err); info.Mode() != 0o600 {
+		t.Errorf("the file has the mode %v", info.Mode())
+	}
 }
 
 func TestATargetMayHaveOnlyAnEmptyLostAndFound(t *testing.T) {

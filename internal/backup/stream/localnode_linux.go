@@ -233,19 +233,32 @@ func (n *localNode) setAttributes(_ context.Context, r *Record) error {
 			return err
 		}
 	}
-	mode := uint32(r.Mode)
+	granted, err := permissionsIn(r)
+	if err != nil {
+		return err
+	}
 	if err := unix.Fchownat(n.dir, n.name, int(r.UID), int(r.GID), unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		if err := n.skipped.tolerate(theOwner, err); err != nil {
 			return err
 		}
-		mode &^= ashlar.ModeSetuid | ashlar.ModeSetgid // they would grant the rights of another user
+		granted.Mode &^= ashlar.ModeSetuid | ashlar.ModeSetgid // they would grant the rights of another user
+		if unix.Fchownat(n.dir, n.name, -1, int(r.GID), unix.AT_SYMLINK_NOFOLLOW) != nil {
+			granted = granted.InGroup(acl.UnknownGroup)
+		}
 	}
 	for _, x := range r.Xattrs {
+		if x.Name == acl.Access {
+			x.Value = granted.ACL.Encode()
+		}
 		err := unix.Lsetxattr(fmt.Sprintf("/proc/self/fd/%d/%s", n.dir, n.name), x.Name, x.Value, 0)
+		if err != nil && x.Name == acl.Access {
+			granted.Mode = acl.Permissions{GID: granted.GID, Mode: granted.Mode}.LimitedTo(granted)
+		}
 		if err := n.skipped.tolerate("an extended attribute or ACL", err); err != nil {
 			return fmt.Errorf("extended attribute %q: %w", x.Name, err)
 		}
 	}
+	mode := uint32(granted.Mode)
 	times := []unix.Timespec{unix.NsecToTimespec(r.Atime), unix.NsecToTimespec(r.Mtime)}
 	switch err := n.skipped.tolerate("the times", unix.UtimesNanoAt(n.dir, n.name, times, unix.AT_SYMLINK_NOFOLLOW)); {
 	case err != nil || n.kind == ashlar.TypeSymlink:
@@ -254,6 +267,15 @@ func (n *localNode) setAttributes(_ context.Context, r *Record) error {
 		return n.skipped.tolerate("the mode", unix.Fchmod(n.fd, mode))
 	}
 	return n.skipped.tolerate("the mode", unix.Fchmodat(n.dir, n.name, mode, 0))
+}
+
+// permissionsIn returns the group, mode and access ACL of an Attributes record.
+func permissionsIn(r *Record) (p acl.Permissions, err error) {
+	p.GID, p.Mode = r.GID, r.Mode
+	if n := slices.IndexFunc(r.Xattrs, func(x Xattr) bool { return x.Name == acl.Access }); n >= 0 {
+		p.ACL, err = acl.Parse(r.Xattrs[n].Value)
+	}
+	return p, err
 }
 
 func (n *localNode) sync(context.Context) error {

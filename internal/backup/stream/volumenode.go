@@ -205,7 +205,8 @@ func (n *volumeNode) setAttributes(ctx context.Context, r *Record) error {
 		}
 	}
 	m := &wire.SetAttr{Inode: n.inode, Valid: wire.SetAtime | wire.SetMtime, Mode: r.Mode, Atime: r.Atime, Mtime: r.Mtime}
-	if n.kind != ashlar.TypeSymlink {
+	// Setting even the same mode would close the private directory of a bucket to S3 keys.
+	if n.kind != ashlar.TypeSymlink && (n.kind != ashlar.TypeDir || a.Mode != r.Mode) {
 		m.Valid |= wire.SetMode
 	}
 	_, err = n.fs.SetAttr(ctx, superuser, m)

@@ -102,6 +102,8 @@ func TestOnACluster(t *testing.T) {
 		{"a name in an older policy only denies", (*world).namesWithoutKeys},
 		{"a public policy gives a key the rights of an anonymous client", (*world).publicPolicies},
 		{"no indirect path gives a user more than the live file", (*world).indirectPaths},
+		{"an upload keeps the permissions of the file that it replaces", (*world).replacedPermissions},
+		{"a new bucket is private to the file protocols", (*world).privateBuckets},
 		{"a data-only key cannot configure its bucket", (*world).dataOnly},
 		{"a lock cannot exceed the maximum retention", (*world).maxRetention},
 		{"public read allows only current objects", (*world).publicRead},

@@ -265,6 +265,7 @@ func (c *objectCopy) copyData() error {
 func (c *objectCopy) metadata(source *wire.BucketObject) (wire.PutObject, error) {
 	c.source = source
 	m := c.requested
+	m.Source = source.Inode
 	if !c.replaceHeaders { // the redirect location and the ACL are never copied
 		isRedirect := func(h wire.Pair) bool { return h.Name == redirectHeader }
 		m.Info.Headers = slices.DeleteFunc(slices.Clone(source.Info.Headers), isRedirect)

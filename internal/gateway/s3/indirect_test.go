@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/lifecycle"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3test"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -24,8 +26,30 @@ import (
 
 const fileOwner, fileGroup, bucketOwner = 2001, 2100, 3000
 
-// protections has the modes of a directory and of the file in it.
-var protections = [][2]fs.FileMode{{0o700, 0o644}, {0o750, 0o644}, {0o770, 0o640}, {0o755, 0o600}, {0o755, 0o644}, {0o777 | fs.ModeSticky, 0o644}}
+// protection has the permissions of a directory and of the file in it.
+type protection struct {
+	dir, file       fs.FileMode
+	dirACL, fileACL acl.List
+}
+
+// aclWith returns an ACL with the rights of the file's group and of "another user". The mode sets the other entries.
+func aclWith(group, user uint16) acl.List {
+	return acl.List{
+		{Tag: acl.Owner, ID: acl.NoID}, {Tag: acl.User, Perm: user, ID: 2003}, {Tag: acl.Group, Perm: group, ID: acl.NoID},
+		{Tag: acl.Mask, ID: acl.NoID}, {Tag: acl.Other, ID: acl.NoID},
+	}
+}
+
+func (p protection) String() string {
+	return fmt.Sprintf("%v %v and %v %v", p.dir, p.dirACL, p.file, p.fileACL)
+}
+
+var protections = []protection{
+	{dir: 0o700, file: 0o644}, {dir: 0o750, file: 0o644}, {dir: 0o770, file: 0o640}, {dir: 0o755, file: 0o600}, {dir: 0o755, file: 0o644},
+	{dir: 0o777 | fs.ModeSticky, file: 0o644}, {dir: 0o777, file: 0o640}, {dir: 0o777, file: 0o604},
+	{dir: 0o777, file: 0o660, fileACL: aclWith(0, 6)}, {dir: 0o755, file: 0o644, fileACL: aclWith(4, 0)},
+	{dir: 0o750, file: 0o644, dirACL: aclWith(0, 5)},
+}
 
 type user struct {
 	name string
@@ -49,18 +73,19 @@ func (w *world) users() []user {
 // site is a bucket with a public policy in its own volume, as root sees it. It has the file N/file for each protection.
 type site struct {
 	*world
-	v *client.Volume
+	v     *client.Volume
+	users []user
 }
 
-func (w *world) newSite(t *testing.T, root user) *site {
-	s := &site{world: &world{w.cluster, w.gateway, root.s3.Bucket(w.newName()), t}}
+func (w *world) newSite(t *testing.T, users []user) *site {
+	s := &site{world: &world{w.cluster, w.gateway, users[0].s3.Bucket(w.newName()), t}, users: users}
 	s.must(w.admin.CreateVolume(w.ctx, s.Name, admin.VolumeOptions{}))
 	_, err := w.admin.CreateBucket(w.ctx, s.Name, admin.BucketOptions{Volume: s.Name, Path: "/b"})
 	s.must(err)
 	s.v, err = w.files.Volume(w.ctx, s.Name)
 	s.must(err)
 	s.ok(put, "?policy", s.policy(`"Effect":"Allow","Principal":"*","Action":"s3:*"`))
-	s.must(s.v.Chown("b", bucketOwner, bucketOwner))
+	s.must(errors.Join(s.v.Chown("b", bucketOwner, bucketOwner), s.v.Chmod("b", 0o755)))
 	for n := range protections {
 		s.create(n)
 	}
@@ -70,7 +95,22 @@ func (w *world) newSite(t *testing.T, root user) *site {
 func (s *site) create(n int) {
 	dir, file := fmt.Sprint("b/", n), fmt.Sprint("b/", n, "/file")
 	s.must(errors.Join(s.v.MkdirAll(dir, 0o700), s.v.WriteFile(file, []byte("secret"), 0o600), s.v.Chown(dir, fileOwner, fileGroup),
-		s.v.Chown(file, fileOwner, fileGroup), s.v.Chmod(dir, protections[n][0]), s.v.Chmod(file, protections[n][1])))
+		s.v.Chown(file, fileOwner, fileGroup)))
+	s.protect(fmt.Sprint(n), dir, file)
+}
+
+func (s *site) setPermissions(name string, mode fs.FileMode, l acl.List) {
+	s.must(errors.Join(s.v.RemoveXattr(name, acl.Access), s.v.Chmod(name, mode)))
+	if l != nil {
+		s.must(s.v.SetXattr(name, acl.Access, l.WithMode(uint16(mode.Perm())).Encode(), 0))
+	}
+}
+
+// protect gives a directory and a file the protection with a number.
+func (s *site) protect(number, dir, file string) {
+	n, _ := strconv.Atoi(number)
+	s.setPermissions(dir, protections[n].dir, protections[n].dirACL)
+	s.setPermissions(file, protections[n].file, protections[n].fileACL)
 }
 
 func (s *site) each(f func(dir string)) {
@@ -125,11 +165,15 @@ func (s *site) restoreTrash() access {
 	return s.byPath("b/")
 }
 
-var indirectPaths = []struct {
+type indirectPath struct {
 	name    string
 	partial bool // it may give a user less than the live file
-	prepare func(*site) access
-}{
+	// unlisted skips the check of listings, which do not depend on the later permissions of a file.
+	unlisted bool
+	prepare  func(*site) access
+}
+
+var indirectPaths = []indirectPath{
 	{name: "policy", prepare: func(s *site) access { return s.byKey("") }},
 	{name: "old version", prepare: func(s *site) access { return s.oldVersions(func(_, _ string) {}) }},
 	{name: "old version of a renamed directory", prepare: func(s *site) access {
@@ -181,10 +225,10 @@ var indirectPaths = []struct {
 
 func (w *world) indirectPaths() {
 	users := w.users()
-	live := w.newSite(w.t, users[0])
-	for _, path := range indirectPaths {
+	live := w.newSite(w.t, users)
+	for _, path := range slices.Concat(indirectPaths, replacements, copies, laterRestrictions) {
 		w.t.Run(path.name, func(t *testing.T) {
-			s := w.newSite(t, users[0])
+			s := w.newSite(t, users)
 			reads := path.prepare(s)
 			for _, u := range users {
 				versions, err := s.as(u.s3).Versions(s.ctx, "")
@@ -194,7 +238,7 @@ func (w *world) indirectPaths() {
 					if got, want := reads(u, dir), live.byPath("b/")(u, dir); got != want && (got || !path.partial) {
 						t.Errorf("%s reads a file with the modes %v: %v, want %v", u.name, modes, got, want)
 					}
-					if _, err := live.v.WithCred(u.cred).ReadDir("b/" + dir); err != nil && slices.ContainsFunc(versions, func(o s3test.Object) bool { return o.Key == dir+"/file" }) {
+					if _, err := live.v.WithCred(u.cred).ReadDir("b/" + dir); err != nil && !path.unlisted && slices.ContainsFunc(versions, func(o s3test.Object) bool { return o.Key == dir+"/file" }) {
 						t.Errorf("%s lists a file with the modes %v", u.name, modes)
 					}
 				}
@@ -209,15 +253,34 @@ func (w *world) indirectPaths() {
 		lifecycle.Run(ctx, lifecycle.Options{Store: w.store, Gateway: "test", Interval: 50 * time.Millisecond})
 	})
 	for _, u := range users {
-		w.t.Run("lifecycle rule of "+u.name, func(t *testing.T) { w.newSite(t, users[0]).checkExpiry(u, live) })
+		w.t.Run("lifecycle rule of "+u.name, func(t *testing.T) {
+			s := w.newSite(t, users)
+			s.checkExpiry(u.cred, live, func() { s.as(u.s3).ok(put, "?lifecycle", expireAll) })
+		})
+	}
+	for _, owner := range []uint32{0, fileOwner} {
+		w.t.Run(fmt.Sprint("lifecycle rule without a user in a bucket of ", owner), func(t *testing.T) {
+			s := w.newSite(t, users)
+			b, err := admin.ReadBucket(s.ctx, s.admin, s.Name)
+			s.must(errors.Join(err, s.v.Chown("b", int(owner), int(owner))))
+			s.checkExpiry(ashlar.Cred{UID: owner, GID: owner}, live, func() {
+				_, err := admin.ChangeBucket(s.ctx, s.admin, b, func(b *admin.Bucket) { b.Lifecycle = expireAll })
+				s.must(err)
+			})
+		})
 	}
 }
 
-// checkExpiry checks that a user's rule deletes exactly the files that the user can remove.
-func (s *site) checkExpiry(u user, live *site) {
+const expireAll = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter></Filter>" +
+	"<Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>"
+
+// checkExpiry checks that a user's rule deletes exactly the files that the user can remove. Root counts as any other user.
+func (s *site) checkExpiry(cred ashlar.Cred, live *site, setRule func()) {
+	if cred.UID == 0 {
+		cred = nobody
+	}
 	s.must(errors.Join(s.v.Mkdir("b/last", 0o777), s.v.Chmod("b/last", 0o777), s.v.WriteFile("b/last/file", nil, 0o644)))
-	s.as(u.s3).ok(put, "?lifecycle", "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter></Filter>"+
-		"<Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>")
+	setRule()
 	gone := func(name string) bool {
 		_, err := s.v.Stat(name)
 		return errors.Is(err, fs.ErrNotExist)
@@ -226,7 +289,7 @@ func (s *site) checkExpiry(u user, live *site) {
 	s.ok(del, "?lifecycle", "")
 	for n, modes := range protections {
 		name := fmt.Sprint("b/", n, "/file")
-		if got, want := gone(name), live.v.WithCred(u.cred).Remove(name) == nil; got != want {
+		if got, want := gone(name), live.v.WithCred(cred).Remove(name) == nil; got != want {
 			s.t.Errorf("the rule deletes a file with the modes %v: %v, want %v", modes, got, want)
 		}
 		live.create(n)

@@ -180,6 +180,7 @@ func (r *request) copyPart() error {
 		return err
 	}
 	defer part.Discard()
+	part.Source = reader.Object.Inode
 	r.setSourceVersion(reader.Object)
 	x := newXML("CopyPartResult")
 	err = r.keepAlive(func() error {

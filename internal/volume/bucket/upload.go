@@ -48,6 +48,8 @@ func (b *Bucket) AbortUpload(ctx context.Context, key string, id ashlar.Inode) e
 type Part struct {
 	// Upload has the checksum algorithm of the upload, but no headers and tags.
 	Upload *wire.Upload
+	// Source is the file from which the caller copies the part, or 0.
+	Source ashlar.Inode
 
 	b      *Bucket
 	ref    wire.UploadRef
@@ -105,7 +107,7 @@ func (p *Part) Commit(ctx context.Context, etag, checksum string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	m := &wire.CommitPart{UploadRef: p.ref, Part: wire.Part{Number: p.number, Size: p.size, ETag: etag, Checksum: checksum}}
+	m := &wire.CommitPart{UploadRef: p.ref, Part: wire.Part{Number: p.number, Size: p.size, ETag: etag, Checksum: checksum}, Source: p.Source}
 	if p.own != nil && p.own.file != nil {
 		m.Part.Inode = p.own.file.inode
 	}

@@ -86,8 +86,9 @@ func (b *Bucket) stageFiles(dir string, m *wire.StageFiles) ([]*file, error) {
 	return files, nil
 }
 
+// writeRef gives the chunks a private mode, because the mode of the object is not known yet. A rebuild from disks uses it.
 func writeRef(data wire.Object, hint string, uid, gid uint32) object.Ref {
-	return object.Ref{Object: data, Hint: hint, UID: uid, GID: gid, Mode: 0o644, Unsynced: new(object.Unsynced)}
+	return object.Ref{Object: data, Hint: hint, UID: uid, GID: gid, Mode: 0o600, Unsynced: new(object.Unsynced)}
 }
 
 // stage creates one staged file for a key.

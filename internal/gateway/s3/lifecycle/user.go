@@ -16,7 +16,7 @@ const (
 	idsComment   = userComment + "%d:%d-->"
 )
 
-// User is the identity with which rules apply. The zero value is root.
+// User is the identity with which rules apply. The masters give user 0 no privileges in a rule.
 type User struct {
 	Cred    ashlar.Cred
 	AsOwner bool // act as the owner of the bucket's directory instead
@@ -30,11 +30,11 @@ func (c *Config) Stored(u User) string {
 	return string(c.text) + fmt.Sprintf(idsComment, u.Cred.UID, u.Cred.GID)
 }
 
-// Split is the inverse of [Config.Stored]. The rules of a release before 0.12.0 apply as root.
+// Split is the inverse of [Config.Stored]. Rules that name no user apply as the owner of the bucket's directory.
 func Split(stored string) (rules []byte, u User) {
 	i := strings.LastIndex(stored, userComment)
 	if i < 0 {
-		return []byte(stored), u
+		return []byte(stored), User{AsOwner: true}
 	}
 	if u.AsOwner = stored[i:] == ownerComment; !u.AsOwner {
 		if _, err := fmt.Sscanf(stored[i:], idsComment, &u.Cred.UID, &u.Cred.GID); err != nil {

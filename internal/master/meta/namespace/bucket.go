@@ -85,6 +85,7 @@ func inBucket[M any, R wire.Message](o *op, name string, ref *wire.BucketRef, m 
 		o.cred = &ashlar.Cred{UID: b.root.Attr.UID, GID: b.root.Attr.GID}
 	}
 	o.in(b.root)
+	o.bucketRoot = b.Root
 	was := b.Bucket
 	reply, err := evaluate(b, m)
 	switch {
@@ -227,7 +228,10 @@ func (o bucketsOp) bucketDirectory(m *wire.CreateBucket) (*Inode, error) {
 			return nil, err
 		}
 	}
-	if m.NewDirectory && !created {
+	if created {
+		return dir, o.makePrivate(dir)
+	}
+	if m.NewDirectory {
 		return nil, ashlar.E(o.name, ashlar.Busy, m.Volume+":"+m.Path, errors.New("the directory already exists"))
 	}
 	return dir, nil

@@ -9,7 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// expireObject evaluates wire.ExpireObject.
+// expireObject evaluates wire.ExpireObject. A lifecycle rule never has the privileges of root.
 func (b *bucketOp) expireObject(m *wire.ExpireObject) (*wire.Empty, error) {
 	var rules key.DocumentRecord
 	if _, err := key.Load(b.tx, key.Document(m.RulesDocument), &rules); err != nil {
@@ -18,6 +18,7 @@ func (b *bucketOp) expireObject(m *wire.ExpireObject) (*wire.Empty, error) {
 	if rules.Version != m.RulesVersion {
 		return nil, b.reject(ashlar.Conflict, "the configuration of the bucket has changed")
 	}
+	b.unprivileged = true
 	if m.Upload {
 		return b.abortUpload(&wire.AbortUpload{UploadRef: wire.UploadRef{BucketRef: m.BucketRef, Key: m.Key, Upload: ashlar.Inode(m.Version)}})
 	}

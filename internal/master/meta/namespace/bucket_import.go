@@ -266,6 +266,7 @@ func (b *bucketOp) importFile(s *slot, e *wire.BucketEntry, i *Inode, names int)
 		err = b.importOrigin(s, i)
 	}
 	if saved != nil && err == nil {
+		b.storeRestrictions(i, b.restrictionsOf(i).withoutInodes())
 		err = b.importSaved(i, saved)
 	}
 	if err != nil {

@@ -48,7 +48,7 @@ func (b *bucketOp) getObject(m *wire.GetObject) (*wire.BucketObject, error) {
 		return nil, err
 	}
 	if v.at == inVersions {
-		if err := b.checkSuccessor(s, i); err != nil {
+		if err := b.checkLaterFiles(s, v); err != nil {
 			return nil, err
 		}
 	}
@@ -94,6 +94,10 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	if err := cmp.Or(b.checkOwnKey(s), b.mayCreate(s.dir())); err != nil {
 		return nil, err
 	}
+	inherited, err := b.inheritanceOf(m, s, current)
+	if err != nil {
+		return nil, err
+	}
 	if m.Info.Upload != 0 {
 		err = cmp.Or(b.checkPeriod(m.Lock), b.completeUpload(m)) // the rest of the lock was checked when the upload began
 	} else {
@@ -118,7 +122,7 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	if err := b.fit(s, m.Size, protects(lock)); err != nil {
 		return nil, err
 	}
-	i, err := b.adopt(m, s.dir())
+	i, err := b.adopt(m, s.dir(), inherited)
 	if err != nil {
 		return nil, err
 	}
@@ -126,6 +130,9 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 		b.storeLock(i, hold{Lock: lock, Deadline: b.deadline(lock)})
 	}
 	b.replaceXattr(i, partTableXattr, m.PartTable)
+	if b.Versions > 0 {
+		b.startHistory(i, b.Root, s.key)
+	}
 	v := &version{id: id, inode: i, latest: true, record: objectRecord{Version: id, Modified: i.Attr.Mtime, Info: m.Info}}
 	if err := b.place(s, i, &v.record); err != nil {
 		return nil, err
@@ -163,8 +170,8 @@ func (b *bucketOp) trimStaged(m *wire.PutObject) error {
 	return nil
 }
 
-// adopt returns the file of a new object, with the size, owner and mode that it has in dir.
-func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode) (i *Inode, err error) {
+// adopt returns the file of a new object, with the size and the permissions that it has in dir.
+func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode, inherited inheritance) (i *Inode, err error) {
 	switch {
 	case m.Inode != 0:
 		i, err = b.takeStaged(m.Inode)
@@ -182,7 +189,7 @@ func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode) (i *Inode, err error) {
 	if err := b.chargeTo(i, dir); err != nil {
 		return nil, err
 	}
-	if err := b.owners().transferIfFits(i, b.cred.UID, b.groupIn(dir)); err != nil {
+	if err := b.inherit(i, dir, inherited); err != nil {
 		return nil, err
 	}
 	if err := b.resize(i, m.Size); err != nil {
@@ -190,8 +197,8 @@ func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode) (i *Inode, err error) {
 	}
 	a := &i.Attr
 	a.Flags &^= ashlar.WriteOnce
-	a.Mode, a.Atime, a.Btime = objectMode, a.Mtime, a.Mtime
-	return i, b.inheritACL(i, dir, objectUmask)
+	a.Atime, a.Btime = a.Mtime, a.Mtime
+	return i, nil
 }
 
 // deleteObject evaluates wire.DeleteObject.
@@ -253,7 +260,7 @@ func (b *bucketOp) deleteVersion(s *slot, current []*version, m *wire.DeleteObje
 		b.env.Discarded.creates(s)
 	}
 	b.env.Discarded.addVersions(s, v)
-	if err := b.erase(s, v, m.Bypass); err != nil {
+	if err := b.eraseVersion(s, v, m.Bypass); err != nil {
 		return err
 	}
 	if v.latest && len(current) <= 1 {

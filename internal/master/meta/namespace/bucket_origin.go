@@ -6,7 +6,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -24,59 +23,12 @@ const (
 )
 
 // origin lists the directories on the path of a key, without the root of the bucket.
-type origin []originDir
-
-// originDir is a directory, with the permissions that apply if it no longer exists.
-type originDir struct {
-	Inode    ashlar.Inode
-	UID, GID uint32
-	Mode     uint16
-	ACL      []byte
-}
+type origin []permissions
 
 // Fields implements key.Record.
 func (o *origin) Fields(c *wire.Codec) {
 	key.Version(c, 1)
-	wire.List(c, (*[]originDir)(o), wire.KeyMax, func(c *wire.Codec, d *originDir) {
-		wire.U64(c, &d.Inode)
-		wire.U32(c, &d.UID)
-		wire.U32(c, &d.GID)
-		wire.U16(c, &d.Mode)
-		wire.Blob(c, &d.ACL, originACLBytes)
-	})
-}
-
-// permissionsOf returns the current permissions of a directory.
-func (o *op) permissionsOf(dir *Inode) originDir {
-	a := &dir.Attr
-	d := originDir{Inode: a.Inode, UID: a.UID, GID: a.GID, Mode: a.Mode}
-	if l, err := o.aclOf(dir, acl.Access); err != nil {
-		o.damage = err
-	} else if l != nil {
-		d.ACL = l.Encode()
-	}
-	return d
-}
-
-func (d *originDir) allows(c *ashlar.Cred, mask uint16) bool {
-	if len(d.ACL) == 0 || c.UID == d.UID {
-		return allowed(c, &ashlar.Attr{Type: ashlar.TypeDir, UID: d.UID, GID: d.GID, Mode: d.Mode}, mask)
-	}
-	l, err := acl.Parse(d.ACL)
-	return err == nil && l.Allows(c, d.GID, mask)
-}
-
-// protectedBy reports whether no user who cannot enter d can enter another directory.
-func (d *originDir) protectedBy(other originDir) bool {
-	const enter = 0o011
-	list, err := acl.Parse(d.ACL)
-	switch {
-	case d.Mode&enter == enter && (err == nil || len(d.ACL) == 0) && !slices.ContainsFunc(list, func(e acl.Entry) bool { return e.Perm&mayExec == 0 }): // d keeps nobody out
-		return true
-	case other.UID != d.UID && other.UID != 0:
-		return false
-	}
-	return other.Mode&enter == 0 || other.GID == d.GID && other.Mode&enter&^d.Mode == 0 && slices.Equal(other.ACL, d.ACL)
+	wire.List(c, (*[]permissions)(o), wire.KeyMax, codePermissions)
 }
 
 // storeOrigin records the directories of a slot in a file that enters an index. The caller writes the inode.
@@ -85,26 +37,36 @@ func (b *bucketOp) storeOrigin(s *slot, i *Inode) {
 		b.replaceXattr(i, originXattr, nil)
 		return
 	}
-	var dirs origin
+	dirs := b.originOf(s.dirs[1:])
+	b.replaceXattr(i, originXattr, key.Encode(&dirs))
+}
+
+// originOf returns the record of some directories.
+func (o *op) originOf(path []*Inode) (dirs origin) {
 	left := originACLBytes
-	for _, dir := range s.dirs[1:] {
-		d := b.permissionsOf(dir)
+	for _, dir := range path {
+		d := o.permissionsOf(dir)
 		if left -= len(d.ACL); left < 0 && len(d.ACL) > 0 {
 			d.Mode, d.ACL = d.Mode&^0o077, nil
 		}
 		dirs = append(dirs, d)
 	}
-	b.replaceXattr(i, originXattr, key.Encode(&dirs))
+	return dirs
 }
 
-// loadOrigin returns the directories that protect a file in an index, innermost first, with their current
-// permissions. It follows a directory that was moved. ok is false if the file has no record.
+// loadOrigin returns the directories that protect a file in an index, as follow does. ok is false if the file has no record.
 func (b *bucketOp) loadOrigin(i *Inode) (dirs origin, ok bool) {
 	var stored origin
 	x, ok, err := b.findXattr(i, originXattr)
 	if b.damage = cmp.Or(b.damage, err); !ok || key.Decode(x.Value, &stored) != nil {
 		return nil, false
 	}
+	return b.follow(stored), true
+}
+
+// follow returns recorded directories, innermost first, with their current permissions. It follows a directory that
+// was moved. The recorded permissions apply to a directory that no longer exists.
+func (b *bucketOp) follow(stored origin) (dirs origin) {
 	for _, d := range slices.Backward(stored) {
 		dir := b.inodeIfAny(d.Inode)
 		switch {
@@ -113,20 +75,28 @@ func (b *bucketOp) loadOrigin(i *Inode) (dirs origin, ok bool) {
 		case dir.Attr.Nlink == 0: // it is in the trash
 			dirs = append(dirs, b.permissionsOf(dir))
 		default:
-			for ; dir != nil && dir.Attr.Inode != b.Root && !isVolumeRoot(dir); dir = b.inodeIfAny(dir.Parent) {
-				dirs = append(dirs, b.permissionsOf(dir))
+			for _, above := range b.ancestors(dir, b.Root) {
+				dirs = append(dirs, b.permissionsOf(above))
 			}
-			return dirs, true
+			return dirs
 		}
 	}
-	return dirs, true
+	return dirs
+}
+
+// ancestors returns a directory and those above it, up to but without the root of a bucket or of the volume.
+func (o *op) ancestors(dir *Inode, root ashlar.Inode) (dirs []*Inode) {
+	for ; dir != nil && dir.Attr.Inode != root && !isVolumeRoot(dir); dir = o.inodeIfAny(dir.Parent) {
+		dirs = append(dirs, dir)
+	}
+	return dirs
 }
 
 // checkOrigin checks that the caller could reach a file of an index in its original directory, and has
 // the permissions in mask on that directory. s is the slot of its key.
 func (b *bucketOp) checkOrigin(s *slot, i *Inode, mask uint16) error {
 	c := b.cred
-	if c.UID == 0 || c.Checked || len(s.names) == 0 {
+	if b.isRoot() || c.Checked || len(s.names) == 0 {
 		return nil
 	}
 	dirs, ok := b.loadOrigin(i)
@@ -173,25 +143,31 @@ func (b *bucketOp) newestFile(name string) *Inode {
 	return nil
 }
 
-// checkSuccessor checks that the caller may read the newest file of a key, so that a chmod also protects
-// the older version in i.
-func (b *bucketOp) checkSuccessor(s *slot, i *Inode) error {
-	if b.owns(i) {
-		return nil
-	}
-	if s.file != nil {
-		return b.may(s.file, mayRead)
-	}
-	return b.may(cmp.Or(b.newestFile(s.key), i), mayRead)
-}
-
 // fitReturning is fit for a file that returns from an index or from the trash. If its path would now let
-// more users reach it, the object stays unmapped, and keeps its origin.
-func (b *bucketOp) fitReturning(s *slot, i *Inode) error {
+// more users reach it, the object stays unmapped, and keeps its origin. Its restrictions become its mode,
+// and pass to the next older version.
+func (b *bucketOp) fitReturning(s *slot, i *Inode, position uint64) error {
+	protects := func(d permissions) bool {
+		return d.protectedBy(b.permissionsOverS3(b.root)) ||
+			slices.ContainsFunc(s.dirs[1:], func(dir *Inode) bool { return d.protectedBy(b.permissionsOf(dir)) })
+	}
 	dirs, _ := b.loadOrigin(i)
 	for _, d := range dirs {
-		if !slices.ContainsFunc(s.dirs, func(dir *Inode) bool { return d.protectedBy(b.permissionsOf(dir)) }) {
+		if !protects(d) {
 			s.mappable, s.keepOrigin = false, true
+		}
+	}
+	if later := b.restrictionsOf(i); len(later) > 0 {
+		if err := b.restrict(i, later, protects); err != nil {
+			return err
+		}
+		b.replaceXattr(i, restrictionsXattr, nil)
+		if ino, _ := b.oldFileAt(b.Root, s.key, position-1); ino != 0 && ino != i.Attr.Inode {
+			older, err := b.child(&Dentry{Inode: ino})
+			if err != nil {
+				return err
+			}
+			b.storeRestrictions(older, append(b.restrictionsOf(older), later...))
 		}
 	}
 	return b.fit(s, i.Attr.Size, i.Attr.IsWriteOnce())

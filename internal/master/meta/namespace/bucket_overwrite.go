@@ -104,6 +104,9 @@ func (o bucketsOp) keepVersion(i *Inode, heads []ashlar.LayerID) (kept bool, err
 			return false, err
 		}
 	}
+	if clone != nil {
+		o.startHistory(i, keys[0].root, keys[0].name)
+	}
 	o.endVersion(i) // even without a clone, so that the next attempt needs no freeze
 	o.put(i)
 	return clone != nil, nil

@@ -6,6 +6,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -36,6 +37,28 @@ func FuzzObjectRecord(f *testing.F) {
 		o.buckets().storeRecord(i, &r)
 		if again, own, err := o.buckets().loadRecord(i); err != nil || !own || again.Info.ETag != r.Info.ETag || i.Xattrs != 1 {
 			t.Fatalf("%+v became %+v: %v", r, again, err)
+		}
+	})
+}
+
+func FuzzRestrictionsAndHistory(f *testing.F) {
+	list := acl.List{{Tag: acl.Owner}, {Tag: acl.User, ID: 7}, {Tag: acl.Group}, {Tag: acl.Mask}, {Tag: acl.Other}}.WithMode(0o640)
+	f.Add(key.Encode(&restrictions{{File: permissions{Inode: 5, Mode: 0o640, ACL: list.Encode()}, Dirs: origin{{Mode: 0o700, ACL: []byte{1}}}}}))
+	f.Add(key.Encode(&history{File: 5, Root: 2, Key: "a/b", Position: 9}))
+	f.Add([]byte("755"))
+	f.Fuzz(func(t *testing.T, value []byte) {
+		b := &bucketOp{op: &op{tx: new(metatest.Mem), env: new(Env), cred: &ashlar.Cred{UID: 7}}}
+		i := &Inode{Attr: ashlar.Attr{Inode: 5, Type: ashlar.TypeFile, Mode: 0o644}}
+		for _, name := range []string{restrictionsXattr, historyXattr, wire.BucketModeXattr} {
+			b.replaceXattr(i, name, value[:min(len(value), ashlar.XattrValueMax)])
+		}
+		b.restrictHistory(i, nil)
+		refused := b.checkRestrictions(i) != nil
+		if len(value) > 0 && key.Decode(value, new(restrictions)) != nil && !refused {
+			t.Error("damaged restrictions admit a user")
+		}
+		if err := b.restrict(i, b.restrictionsOf(i), nil); err != nil || i.Attr.Mode&^0o644 != 0 || b.permissionsOverS3(i).Mode&^0o677 != 0 {
+			t.Errorf("the mode has become %o: %v", i.Attr.Mode, err)
 		}
 	})
 }

@@ -150,6 +150,7 @@ func (o bucketsOp) replaceObject(m *wire.RestoreObject, i *Inode) (bool, error) 
 	if err := b.fit(s, i.Attr.Size, false); err != nil {
 		return false, err
 	}
+	b.startHistory(i, b.Root, s.key)
 	if err := b.place(s, i, &r); err != nil {
 		return false, err
 	}
@@ -245,7 +246,7 @@ func (b *bucketOp) restoreCurrent(s *slot, older *version, i *Inode, r *objectRe
 			return err
 		}
 	}
-	if err := b.fitReturning(s, i); err != nil {
+	if err := b.fitReturning(s, i, positionOf(r.Version, i)); err != nil {
 		return err
 	}
 	if err := b.place(s, i, r); err != nil {

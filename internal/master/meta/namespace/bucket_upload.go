@@ -85,7 +85,7 @@ func (b *bucketOp) openUpload(ref *wire.UploadRef) (*upload, error) {
 		return nil, err
 	}
 	s, err := b.writableSlot(ref.Key)
-	if err != nil || b.cred.UID == 0 {
+	if err != nil || b.isRoot() {
 		return u, err
 	}
 	staging, err := b.child(&Dentry{Inode: ref.Upload})
@@ -220,6 +220,9 @@ func (b *bucketOp) commitPart(m *wire.CommitPart) (*wire.Empty, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if m.Source != 0 {
+		b.storeRestrictions(staging, b.restrictionsOf(staging).with(b.restrictionsOfSource(m.Source)...))
 	}
 	b.env.Discarded.changesUpload(b.Root, m.Key)
 	if p.Part.Modified != 0 {

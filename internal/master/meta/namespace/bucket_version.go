@@ -229,7 +229,7 @@ func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error
 			return 0, err
 		}
 		if v.id == wire.NullVersion && !enabled {
-			err = b.erase(s, v, false)
+			err = b.eraseVersion(s, v, false)
 		} else {
 			err = b.retire(s, v)
 		}
@@ -245,7 +245,7 @@ func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error
 		err = b.checkVersion(s, null, mayWrite)
 	}
 	if null != nil && err == nil {
-		err = b.erase(s, null, false)
+		err = b.eraseVersion(s, null, false)
 	}
 	return wire.NullVersion, err
 }
@@ -328,6 +328,7 @@ func (b *bucketOp) folderFile(v *version) (*Inode, error) {
 	a, dir := &i.Attr, &v.inode.Attr
 	b.owners().transfer(i, dir.UID, dir.GID)
 	a.Mode, a.Mtime = dir.Mode&objectMode, v.record.Modified
+	a.Mode = b.permissionsOf(i).ofOthers().LimitedTo(b.permissionsOf(v.inode).ofOthers())
 	b.buckets().storeRecord(i, &v.record)
 	return i, nil
 }
@@ -404,7 +405,7 @@ func (b *bucketOp) promote(s *slot) error {
 		h.Frozen, v.inode.Attr.Flags = false, v.inode.Attr.Flags&^ashlar.WriteOnce
 		b.setHold(v.inode, h)
 	}
-	if err := b.fitReturning(s, v.inode); err != nil {
+	if err := b.fitReturning(s, v.inode, v.position); err != nil {
 		return err
 	}
 	v.record.Version = v.id

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -270,7 +271,8 @@ func (o *op) endFreeze(i *Inode, r *cutRecord) error {
 }
 
 // copyInode makes the inode of a clone: whose it is, its mode and attributes are
-// the source's as far as the caller could set them.
+// the source's as far as the caller could set them. A clone in another group, or without
+// the source's ACL, loses the permissions that would admit further users.
 func (o *op) copyInode(src, dir *Inode) (*Inode, error) {
 	p := ashlar.PartitionOf(dir.Attr.Inode)
 	id, err := o.numbers(p, 1)
@@ -287,6 +289,7 @@ func (o *op) copyInode(src, dir *Inode) (*Inode, error) {
 		a.UID, a.GID = o.cred.UID, o.cred.GID
 		a.Mode &^= ashlar.ModeSetuid | ashlar.ModeSetgid
 		a.Flags &^= ashlar.HasACL
+		a.Mode = acl.Permissions{GID: a.GID, Mode: a.Mode}.LimitedTo(o.permissionsOf(src).ofOthers())
 	}
 	o.copyXattrs(src, i, owner)
 	return i, nil
@@ -306,7 +309,7 @@ func (o *op) copyXattrs(src, to *Inode, owner bool) {
 	lo, hi := key.Range64(key.KindXattr, src.Attr.Inode)
 	o.tx.Scan(lo, hi, func(k, v []byte) bool {
 		name := string(k[len(lo):])
-		if o.cred.UID == 0 || strings.HasPrefix(name, "user.") || owner && aclFlags[name] != 0 {
+		if o.cred.UID == 0 || strings.HasPrefix(name, "user.") || owner && (aclFlags[name] != 0 || name == acl.Windows) {
 			all = append(all, pair{name, append([]byte(nil), v...)})
 		}
 		return true

@@ -189,12 +189,8 @@ const (
 	mayRead  = 4
 )
 
-// allowed is the classic check of mode bits: one class decides. Root may do
-// all, but execute only what somebody may.
-func allowed(c *ashlar.Cred, a *ashlar.Attr, mask uint16) bool {
-	if c.UID == 0 {
-		return mask&mayExec == 0 || a.Type == ashlar.TypeDir || a.Mode&0o111 != 0
-	}
+// modeAllows is the classic check of mode bits: one class decides. It makes no exception for root.
+func modeAllows(c *ashlar.Cred, a *ashlar.Attr, mask uint16) bool {
 	bits := a.Mode
 	switch {
 	case c.UID == a.UID:
@@ -214,12 +210,17 @@ func (o *op) may(i *Inode, mask uint16) error {
 }
 
 // check asks the access control list, if there is one that the group bits do
-// not already say all of, and otherwise the mode.
+// not already say all of, and otherwise the mode. Root may do all, but execute only what somebody may.
 func (o *op) check(i *Inode, mask uint16) error {
 	ok := false
-	if a, c := &i.Attr, o.cred; a.Flags&ashlar.HasACL == 0 || a.Mode&0o070 == 0 || c.UID == 0 || c.UID == a.UID {
-		ok = allowed(c, a, mask)
-	} else {
+	switch a, c := &i.Attr, o.cred; {
+	case o.isRoot():
+		ok = mask&mayExec == 0 || a.Type == ashlar.TypeDir || a.Mode&0o111 != 0
+	case a.Inode == o.bucketRoot && c.UID != a.UID:
+		ok = o.permissionsOverS3(i).allows(c, mask)
+	case a.Flags&ashlar.HasACL == 0 || a.Mode&0o070 == 0 || c.UID == a.UID:
+		ok = modeAllows(c, a, mask)
+	default:
 		l, err := o.aclOf(i, acl.Access)
 		if err != nil {
 			return err
@@ -232,9 +233,12 @@ func (o *op) check(i *Inode, mask uint16) error {
 	return nil
 }
 
+// isRoot reports whether the caller overrides file permissions.
+func (o *op) isRoot() bool { return o.cred.UID == 0 && !o.unprivileged }
+
 // owns tells whether the caller is trusted as the owner of an inode.
 func (o *op) owns(i *Inode) bool {
-	return o.cred.Checked || o.cred.UID == 0 || o.cred.UID == i.Attr.UID
+	return o.cred.Checked || o.isRoot() || o.cred.UID == i.Attr.UID
 }
 
 // mayDelete checks that the caller may take a name of i out of dir: write

@@ -155,6 +155,9 @@ type op struct {
 	// predicted is set for a journal. Its client has computed the results too, and relies on them.
 	predicted bool
 
+	unprivileged bool         // user 0 has only the permissions that the files give it
+	bucketRoot   ashlar.Inode // of the bucket on which an S3 request operates
+
 	by       *wire.Holder // as in Call
 	reserved Reserved     // of its numbers, those looked at last
 

@@ -51,6 +51,7 @@ func (o *op) remove(m *wire.Remove) (wire.Message, error) {
 	if err := o.checkRemovable(i); err != nil {
 		return nil, err
 	}
+	o.restrictHistory(i, nil)
 	o.quota().noteQuota(i, false)
 	o.summaries().dropSummary(i)
 	o.trash().deleteName(dir, m.Name, d, i, m.Deleter)

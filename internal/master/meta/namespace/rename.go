@@ -53,6 +53,7 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 			return nil, err
 		}
 	}
+	o.renameHistory(v)
 	o.quota().noteQuota(v.from, true)
 	if o.summaries().dropSummary(v.from); v.to != nil {
 		o.quota().noteQuota(v.to, v.exchange())

@@ -41,6 +41,9 @@ func (o *op) setAttr(m *wire.SetAttr) (wire.Message, error) {
 			return nil, err
 		}
 	}
+	if m.Valid&(wire.SetMode|wire.SetUID|wire.SetGID) != 0 {
+		o.restrictHistory(i, nil)
+	}
 	if m.Valid != 0 {
 		o.stamp(i)
 	}
@@ -112,6 +115,7 @@ func (o *op) setMode(m *wire.SetAttr, i *Inode) error {
 	if !o.cred.Checked && o.cred.UID != 0 && !o.cred.Has(i.Attr.GID) {
 		i.Attr.Mode &^= ashlar.ModeSetgid
 	}
+	o.applyModeToS3(i)
 	return o.chmodACL(i)
 }
 

@@ -167,8 +167,8 @@ func (r *restorer) mayMerge(deleted *Inode, d Dentry) bool {
 	if d.Type != ashlar.TypeDir || deleted.Attr.Type != ashlar.TypeDir || ashlar.PartitionOf(d.Inode) != ashlar.PartitionOf(deleted.Attr.Inode) {
 		return false
 	}
-	was, live := r.permissionsOf(deleted), r.inodeIfAny(d.Inode)
-	return live != nil && was.protectedBy(r.permissionsOf(live))
+	live := r.inodeIfAny(d.Inode)
+	return live != nil && r.permissionsOf(deleted).protectedBy(r.permissionsOf(live)) && r.permissionsOverS3(deleted).protectedBy(r.permissionsOverS3(live))
 }
 
 // directoryFor returns the live directory that receives the entries of a directory. It restores a

@@ -181,7 +181,7 @@ func (o *op) setXattr(m *wire.SetXattr) (wire.Message, error) {
 
 // uncountedXattrs can be added to a file that is at XattrsMax. They never count towards that limit, so
 // that a restore can set the attributes of any file in any order.
-var uncountedXattrs = []string{acl.Access, acl.Default, recordXattr, wire.SavedObjectXattr}
+var uncountedXattrs = []string{acl.Access, acl.Default, recordXattr, historyXattr, restrictionsXattr, wire.SavedObjectXattr}
 
 // checkXattrCount refuses a new attribute that would exceed XattrsMax.
 func (o *op) checkXattrCount(i *Inode, name string) error {
@@ -204,6 +204,9 @@ func (o *op) checkXattrCount(i *Inode, name string) error {
 
 // xattrsChanged ends a change of an attribute.
 func (o *op) xattrsChanged(i *Inode, name string) (wire.Message, error) {
+	if name == acl.Access {
+		o.restrictHistory(i, nil)
+	}
 	makeExplicit(i)
 	o.stamp(i)
 	o.put(i)
