@@ -59,10 +59,13 @@ func (c *Conn) RecordRevocation(ctx context.Context, k RevokedKey) error {
 			return err
 		}
 		changes := []ashlar.Document{record}
+		var revoked *S3Key
 		if valid := new(S3Key); state.Decode(d, valid) == nil && valid.AccessKey == k.ID {
-			changes = append(changes, ashlar.Document{Name: d.Name, Version: d.Version})
+			changes, revoked = append(changes, ashlar.Document{Name: d.Name, Version: d.Version}), valid
 		}
-		if err := c.PutDocuments(ctx, changes...); !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
+		if err := c.PutDocuments(ctx, changes...); err == nil {
+			return c.updateBucketUsers(ctx, revoked, nil)
+		} else if !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
 			return err
 		}
 	}

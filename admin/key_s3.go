@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"path"
 	"slices"
@@ -230,6 +231,7 @@ func (s *S3KeyCreator) Create(ctx context.Context, k *S3Key, secret string) (_ s
 	}
 	if err = s.conn.PutDocuments(ctx, ashlar.Document{Name: S3KeyDocuments + k.Name, Value: value}); err == nil {
 		s.names[k.Name], s.accessKeys[k.AccessKey] = true, k.Name
+		err = s.conn.updateBucketUsers(ctx, nil, k)
 	}
 	return secret, err
 }
@@ -248,8 +250,11 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 	if found == nil {
 		return missing
 	}
-	return state.Edit(ctx, c, S3KeyDocuments+found.Name, func(k *S3Key, _ bool) error {
-		was := *k
+	var was S3Key
+	var now *S3Key
+	err = state.Edit(ctx, c, S3KeyDocuments+found.Name, func(k *S3Key, _ bool) error {
+		was, now = *k, k
+		was.Buckets, was.BucketIDs = slices.Clone(k.Buckets), maps.Clone(k.BucketIDs)
 		if was.AccessKey != found.AccessKey { // it was revoked in the meantime
 			return missing
 		}
@@ -275,6 +280,10 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 		}
 		return c.activateRights(ctx, k)
 	})
+	if err != nil {
+		return err
+	}
+	return c.updateBucketUsers(ctx, &was, now)
 }
 
 // s3KeyCandidates returns the S3 key with a name, or all S3 keys if there is none.

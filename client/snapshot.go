@@ -464,11 +464,14 @@ func (s *snapshot) attributes(a *ashlar.Attr, dst ashlar.Inode, withXattrs bool)
 		}
 	}
 	m := &wire.SetAttr{Inode: dst, Valid: wire.SetAtime | wire.SetMtime, Atime: a.Atime, Mtime: a.Mtime}
-	// Setting even the same mode would close the private directory of a bucket to S3 keys.
+	// The directory of a bucket loses wire.BucketACLXattr when its mode is set, and only root can set that again.
 	if a.Type != ashlar.TypeSymlink && (have.Inode == 0 || have.Mode != granted.Mode) {
 		m.Valid, m.Mode = m.Valid|wire.SetMode, granted.Mode
 	}
 	_, err = v.fs.SetAttr(v.ctx, v.cred, m)
+	if err == nil && s.restoresObjects && a.Type == ashlar.TypeDir && a.Flags&ashlar.NoXattrs == 0 {
+		err = v.copyXattr(a.Inode, dst, wire.BucketACLXattr, nil)
+	}
 	return err
 }
 
@@ -493,16 +496,24 @@ func (s *snapshot) xattrs(src, dst ashlar.Inode, access acl.List) error {
 		err = v.removeOtherXattrs(dst, names)
 	}
 	for _, n := range names {
-		value, err := v.fs.GetXattr(v.ctx, v.cred, src, n)
-		if n == acl.Access && access != nil {
-			value = access.Encode()
-		}
-		if err == nil {
-			err = v.fs.SetXattr(v.ctx, v.cred, dst, n, value, 0)
-		}
-		if unlessRefused(err) != nil && !errors.Is(err, ashlar.NoAttr) {
+		if err := v.copyXattr(src, dst, n, access); err != nil {
 			return err
 		}
 	}
 	return err
+}
+
+// copyXattr copies one attribute, if it exists and the caller may. access is as for xattrs.
+func (v *Volume) copyXattr(src, dst ashlar.Inode, name string, access acl.List) error {
+	value, err := v.fs.GetXattr(v.ctx, v.cred, src, name)
+	if name == acl.Access && access != nil {
+		value = access.Encode()
+	}
+	if err == nil {
+		err = v.fs.SetXattr(v.ctx, v.cred, dst, name, value, 0)
+	}
+	if errors.Is(err, ashlar.NoAttr) {
+		return nil
+	}
+	return unlessRefused(err)
 }

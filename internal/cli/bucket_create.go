@@ -57,7 +57,8 @@ rename the directory later, the bucket serves it under its new path.
 
 A new directory gets the mode 0700, so that other users cannot read the objects
 on a mount, over NFS or over SMB. This does not restrict S3 keys or public
-access. Once you set the directory's mode or ACL, it applies to S3 too.
+access. The directory also admits the user of a key that has --uid and names the
+whole bucket. Once you set its mode or ACL, that applies to S3 too.
 
 NAME must have 3 to 63 lowercase letters, digits, dots or hyphens, must begin
 and end with a letter or digit, and must follow S3's other naming rules.

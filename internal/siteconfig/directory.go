@@ -80,27 +80,25 @@ func (c *cluster) locate(ctx context.Context, dir directory, create bool) (locat
 
 // makeDirectory creates a directory for root. The directory of a new bucket is private, as if the bucket had created it.
 func makeDirectory(ctx context.Context, fs *file.FS, parent ashlar.Inode, name string, forBucket bool) (ashlar.Attr, error) {
-	mode := uint16(0o755)
-	m := &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: mode, Exclusive: true}
+	const mode = 0o755
+	root, m := ashlar.Cred{}, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: mode, Exclusive: true}
 	if forBucket {
 		m.Mode = 0o700
 	}
-	a, err := fs.Make(ctx, ashlar.Cred{}, m)
+	a, err := fs.Make(ctx, root, m)
 	if err != nil || !forBucket {
 		return a, err
 	}
+	overS3 := acl.FromMode(mode)
 	if a.Flags&ashlar.HasDefaultACL != 0 {
-		value, err := fs.GetXattr(ctx, ashlar.Cred{}, a.Inode, acl.Default)
+		value, err := fs.GetXattr(ctx, root, a.Inode, acl.Default)
 		inherited, parseErr := acl.Parse(value)
-		if err = cmp.Or(err, parseErr); err != nil || len(inherited) == 0 {
+		if err = cmp.Or(err, parseErr, fs.RemoveXattr(ctx, root, a.Inode, acl.Access)); err != nil {
 			return a, err
 		}
-		mode &= inherited.Mode()
+		overS3 = inherited.WithMode(mode & inherited.Mode())
 	}
-	if err := fs.SetXattr(ctx, ashlar.Cred{}, a.Inode, wire.BucketModeXattr, wire.BucketModeValue(mode), 0); err != nil {
-		return a, err
-	}
-	return a, fs.Sync(ctx)
+	return a, cmp.Or(fs.SetXattr(ctx, root, a.Inode, wire.BucketACLXattr, overS3.Encode(), 0), fs.Sync(ctx))
 }
 
 func (c *cluster) makeDirectories(ctx context.Context, all []directory) error {

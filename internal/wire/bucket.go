@@ -1,10 +1,6 @@
 package wire
 
-import (
-	"strconv"
-
-	"github.com/ashlarfs/ashlar"
-)
+import "github.com/ashlarfs/ashlar"
 
 // Messages about buckets as a whole. docs/internals/protocol/buckets.md describes the rules.
 
@@ -15,11 +11,14 @@ const (
 	kindListBuckets  Kind = 423
 	kindBucketList   Kind = 424
 	kindDeleteReply  Kind = 425
+
+	kindSetBucketUser Kind = 1930
 )
 
 var (
 	_ = registerChange[CreateBucket]()
 	_ = registerChange[SetBucket]()
+	_ = registerChange[SetBucketUser]()
 	_ = registerChange[DeleteBucket]()
 	_ = register[ListBuckets]()
 	_ = register[BucketList]()
@@ -41,13 +40,8 @@ const (
 	SubjectUpload  = "upload"
 )
 
-// BucketModeXattr holds the permissions that S3 requests see on the private directory of a bucket.
-const BucketModeXattr = "trusted.ashlar.s3.mode"
-
-// BucketModeValue returns the value of BucketModeXattr for a mode.
-func BucketModeValue(mode uint16) []byte {
-	return strconv.AppendUint(nil, uint64(mode&ashlar.ModePerm), 8)
-}
+// BucketACLXattr holds the POSIX ACL that S3 requests see on the private directory of a bucket.
+const BucketACLXattr = "trusted.ashlar.s3.acl"
 
 // BucketMessage is the body of an operation on a bucket or its objects.
 type BucketMessage interface {
@@ -130,6 +124,25 @@ func (m *CreateBucket) Fields(c *Codec) {
 	Bool(c, &m.NewDirectory)
 	CodeBucketSettings(c, &m.Settings)
 	m.Documents.Fields(c)
+}
+
+// SetBucketUser adds a user to the ACL of a bucket's private directory, or removes the user. It does not
+// change any other directory. The reply is Empty.
+type SetBucketUser struct {
+	BucketRef
+	UID, GID uint32
+	Admit    bool
+}
+
+// Kind implements Message.
+func (*SetBucketUser) Kind() Kind { return kindSetBucketUser }
+
+// Fields implements Message.
+func (m *SetBucketUser) Fields(c *Codec) {
+	m.BucketRef.fields(c)
+	U32(c, &m.UID)
+	U32(c, &m.GID)
+	Bool(c, &m.Admit)
 }
 
 // SetBucket changes the settings of a bucket. It fails with Conflict if the result would be

@@ -205,11 +205,15 @@ func (n *volumeNode) setAttributes(ctx context.Context, r *Record) error {
 		}
 	}
 	m := &wire.SetAttr{Inode: n.inode, Valid: wire.SetAtime | wire.SetMtime, Mode: r.Mode, Atime: r.Atime, Mtime: r.Mtime}
-	// Setting even the same mode would close the private directory of a bucket to S3 keys.
-	if n.kind != ashlar.TypeSymlink && (n.kind != ashlar.TypeDir || a.Mode != r.Mode) {
+	if n.kind != ashlar.TypeSymlink {
 		m.Valid |= wire.SetMode
 	}
 	_, err = n.fs.SetAttr(ctx, superuser, m)
+	for _, x := range r.Xattrs {
+		if x.Name == wire.BucketACLXattr && err == nil { // the directory of a bucket loses it when its mode is set
+			err = n.fs.SetXattr(ctx, superuser, n.inode, x.Name, x.Value, 0)
+		}
+	}
 	return err
 }
 

@@ -291,11 +291,27 @@ func (w *world) replacedPermissions() {
 
 func (w *world) privateBuckets() {
 	uid := uint32(2003)
-	other := w.as(w.newKey(admin.S3Key{Buckets: []string{w.Name}, UID: &uid, GID: &uid}))
 	w.ok(put, "dir/file", "secret")
 	w.ok(put, "?policy", w.policy(`"Effect":"Allow","Principal":"*","Action":"s3:GetObject"`))
 	taken, err := w.volume.CreateSnapshot(client.SnapshotOptions{Name: w.Name})
 	w.must(err)
+	fileUser := func(want bool) {
+		w.t.Helper()
+		if _, err := w.volume.WithCred(ashlar.Cred{UID: uid, GID: uid}).ReadFile(w.Name + "/dir/file"); (err == nil) != want {
+			w.t.Errorf("the key's user reads the file: %v, want %v", err, want)
+		}
+	}
+	w.newKey(admin.S3Key{Buckets: []string{w.Name + "/dir/"}, UID: &uid, GID: &uid})
+	fileUser(false)
+	first, second := w.newKey(admin.S3Key{Buckets: []string{w.Name}, UID: &uid, GID: &uid}), w.newKey(admin.S3Key{Buckets: []string{w.Name}, UID: &uid, GID: &uid})
+	w.must(w.admin.ChangeS3Key(w.ctx, first.AccessKey, func(k *admin.S3Key) error { k.Buckets[0] += "/dir/"; return nil }))
+	fileUser(true)
+	w.anonymous().holds("dir/file", "secret")
+	_, err = w.admin.RevokeKey(w.ctx, second.AccessKey, false)
+	w.must(err)
+	fileUser(false)
+
+	other := w.as(w.newKey(admin.S3Key{Buckets: []string{w.Name}, UID: &uid, GID: &uid}))
 	w.must(errors.Join(w.volume.RestoreFrom(taken, w.Name, client.RestoreOptions{Overwrite: true}), w.volume.DeleteSnapshot(taken)))
 	if _, err := w.volume.WithCred(nobody).ReadFile(w.Name + "/dir/file"); !errors.Is(err, fs.ErrPermission) || w.stat(w.Name).Mode != 0o700 {
 		w.t.Errorf("the directory has the mode %o, and another user's read returns %v", w.stat(w.Name).Mode, err)

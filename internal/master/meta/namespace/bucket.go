@@ -108,6 +108,8 @@ func (o bucketsOp) dispatchBucket(body wire.Message) (reply wire.Message, handle
 		reply, err = ListBuckets(o.tx, m)
 	case *wire.SetBucket:
 		reply, err = inBucket(o.op, "set bucket", &m.BucketRef, m, (*bucketOp).setBucket)
+	case *wire.SetBucketUser:
+		reply, err = inBucket(o.op, "set bucket user", &m.BucketRef, m, (*bucketOp).setBucketUser)
 	case *wire.DeleteBucket:
 		reply, err = inBucket(o.op, "delete bucket", &m.BucketRef, m, (*bucketOp).deleteBucket)
 	case *wire.StageFiles:
@@ -229,9 +231,8 @@ func (o bucketsOp) bucketDirectory(m *wire.CreateBucket) (*Inode, error) {
 		}
 	}
 	if created {
-		return dir, o.makePrivate(dir)
-	}
-	if m.NewDirectory {
+		o.makePrivate(dir)
+	} else if m.NewDirectory {
 		return nil, ashlar.E(o.name, ashlar.Busy, m.Volume+":"+m.Path, errors.New("the directory already exists"))
 	}
 	return dir, nil

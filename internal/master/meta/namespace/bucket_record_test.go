@@ -45,11 +45,11 @@ func FuzzRestrictionsAndHistory(f *testing.F) {
 	list := acl.List{{Tag: acl.Owner}, {Tag: acl.User, ID: 7}, {Tag: acl.Group}, {Tag: acl.Mask}, {Tag: acl.Other}}.WithMode(0o640)
 	f.Add(key.Encode(&restrictions{{File: permissions{Inode: 5, Mode: 0o640, ACL: list.Encode()}, Dirs: origin{{Mode: 0o700, ACL: []byte{1}}}}}))
 	f.Add(key.Encode(&history{File: 5, Root: 2, Key: "a/b", Position: 9}))
-	f.Add([]byte("755"))
+	f.Add(list.Encode())
 	f.Fuzz(func(t *testing.T, value []byte) {
 		b := &bucketOp{op: &op{tx: new(metatest.Mem), env: new(Env), cred: &ashlar.Cred{UID: 7}}}
 		i := &Inode{Attr: ashlar.Attr{Inode: 5, Type: ashlar.TypeFile, Mode: 0o644}}
-		for _, name := range []string{restrictionsXattr, historyXattr, wire.BucketModeXattr} {
+		for _, name := range []string{restrictionsXattr, historyXattr, wire.BucketACLXattr} {
 			b.replaceXattr(i, name, value[:min(len(value), ashlar.XattrValueMax)])
 		}
 		b.restrictHistory(i, nil)

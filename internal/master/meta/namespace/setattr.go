@@ -115,7 +115,7 @@ func (o *op) setMode(m *wire.SetAttr, i *Inode) error {
 	if !o.cred.Checked && o.cred.UID != 0 && !o.cred.Has(i.Attr.GID) {
 		i.Attr.Mode &^= ashlar.ModeSetgid
 	}
-	o.applyModeToS3(i)
+	o.applyPermissionsToS3(i)
 	return o.chmodACL(i)
 }
 

@@ -206,6 +206,7 @@ func (o *op) checkXattrCount(i *Inode, name string) error {
 func (o *op) xattrsChanged(i *Inode, name string) (wire.Message, error) {
 	if name == acl.Access {
 		o.restrictHistory(i, nil)
+		o.applyPermissionsToS3(i)
 	}
 	makeExplicit(i)
 	o.stamp(i)
