@@ -47,8 +47,8 @@ type Pending struct {
 
 var pendingTexts = map[wire.PendingCause]Pending{
 	wire.PendingNode:       {Problem: "the node is down, or cannot write its data directory", Next: "start the node, or remove it"},
-	wire.PendingAbsent:     {Problem: "no client has used the key since the rotation began", Next: "run `ashlar --cluster KEYFILE status` with each copy of the key, or revoke it"},
-	wire.PendingUnstored:   {Problem: "the client cannot write its key file", Next: "run `ashlar --cluster COPY status` with a writable copy of the file, and install that copy"},
+	wire.PendingAbsent:     {Problem: "no client has used the key since the rotation began", Next: "run `ashlar --cluster KEYFILE status` with each copy of the key; or install a new key, and revoke this one"},
+	wire.PendingUnstored:   {Problem: "the client cannot write its key file", Next: "make the file writable, and use it again; or install a new key, and revoke this one"},
 	wire.PendingOldRelease: {Problem: "the client is older than 0.16.0", Next: "upgrade the client, and restart it"},
 	wire.PendingConnection: {Problem: "the process still uses its old certificate", Next: "check its log, or restart it"},
 }

@@ -151,7 +151,7 @@ func (i *inviter) giveBack(v *invitation, m *wire.Join) {
 func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *wire.Joined, noLeader error) (err error) {
 	own := i.ring.Credential()
 	switch {
-	case i.ring.Admits(&v.by.Holder, v.by.Addr) != nil:
+	case !v.by.Local && i.ring.Admits(&v.by.Holder, v.by.Addr) != nil: // the console's connection outlives a rotation
 		return ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Holder))
 	// Without a leader, this node may have missed a revocation. So it trusts only its own administrator.
 	case noLeader != nil && (own.Provisional() || v.by.Holder.ID != own.Holder.ID || v.by.Holder.Name != own.Holder.Name):
