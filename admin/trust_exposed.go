@@ -24,11 +24,11 @@ var exposedRecords = []struct {
 	sealedOnly            bool // a record without an encrypted secret has no credential
 }{
 	{prefix: S3KeyDocuments, kind: "S3 keys", replace: "create a new key with `ashlar key create --s3`, then run `ashlar key revoke NAME`"},
-	{prefix: accountPrefix, kind: "CHAP accounts", replace: "run `ashlar target account add NAME --replace`, and update the initiators"},
+	{prefix: accountPrefix, kind: "CHAP accounts", replace: "run `ashlar target account set NAME`, and update the initiators"},
 	{prefix: wire.ImageTargetDocuments, kind: "CHAP secrets of Kubernetes volumes", replace: "move each pod to another node, which publishes its volume with a new secret"},
-	{prefix: "smb/user/", kind: "SMB passwords", replace: "run `ashlar smb user add NAME`"},
+	{prefix: "smb/user/", kind: "SMB passwords", replace: "run `ashlar smb user set NAME`"},
 	{prefix: keytabDocument, kind: "Kerberos keytab", replace: "create new keys in the KDC, then run `ashlar export keytab set`"},
-	{prefix: "console/user/", kind: "console users", replace: "run `ashlar console user add NAME` with a new password, or `ashlar console user remove NAME`"},
+	{prefix: "console/user/", kind: "console users", replace: "run `ashlar console user set NAME` to change the password, or `ashlar console user remove NAME`"},
 	{prefix: "backup/", kind: "secret keys of backup stores", sealedOnly: true, replace: "create a new key at the store, then run `ashlar backup set NAME --access-key ID`"},
 	{prefix: "alert/receiver/", kind: "passwords and URLs of alert receivers", sealedOnly: true, replace: "change them at the receiver, then run `ashlar alert remove NAME` and `ashlar alert add`"},
 }

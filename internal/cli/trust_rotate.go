@@ -126,7 +126,8 @@ the cluster, where only administrators can read it. You need it to restore the
 metadata on reinstalled machines.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: `  (umask 077; ashlar trust secret > /root/kept/secret)`,
+		Example: `  ashlar trust secret | ssh safe 'umask 077; cat > secret'
+  ashlar trust secret -json`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.admin(func(a *admin.Conn) error {
