@@ -281,7 +281,7 @@ func TestAKeysRulesHoldOnTopOfTheExports(t *testing.T) {
 func TestAPredecessorsKeyHasItsRecordedRightsUntilItIsRevoked(t *testing.T) {
 	keys, old := trusttest.New(t, nil), trusttest.New(t, nil).Key("web", wire.Rights{})
 	node, recorded := keys.Node("n1", "nas"), old.Credential().Holder
-	recorded.Squash = true
+	recorded.Squash, recorded.Authority = true, nil // a record names no CA
 	s := newSetting(t).guarded("", "mtls", TLS{Ring: node, IdentifyPredecessorKey: func([]byte) (wire.Holder, error) { return recorded, nil }})
 	p := s.dialTLS(node, old)
 	p.begin("one", "life")
