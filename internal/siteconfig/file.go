@@ -77,7 +77,7 @@ func Parse(name string, text []byte) (*File, error) {
 	if len(problems) > 0 {
 		return nil, invalidError(name + ": " + strings.Join(problems, "\n"+name+": "))
 	}
-	f.keepOldKeyRights(text)
+	f.convertOldExport(text)
 	return f, nil
 }
 

@@ -8,10 +8,16 @@ const (
 	keysHeading   = "# A key needs a scope. An S3 key is data-only unless it has data_only = false.\n"
 )
 
-// keepOldKeyRights writes out the rights that an export before 0.16.0 has expressed by omitting a setting.
-func (f *File) keepOldKeyRights(text []byte) {
+// convertOldExport writes out the rights that an export before 0.16.0 has expressed by omitting a setting.
+// Like the upgrade, it does not carry over the old default of unencrypted data.
+func (f *File) convertOldExport(text []byte) {
 	if !bytes.Contains(text, []byte(exportHeading)) || bytes.Contains(text, []byte(keysHeading)) {
 		return
+	}
+	for _, raw := range f.items[trustKind.name] {
+		if raw["encrypt_data"] == false {
+			delete(raw, "encrypt_data")
+		}
 	}
 	for _, raw := range f.items[keyKind.name] {
 		if k, _ := keyKind.decode(raw, nil); !k.Admin && len(k.Volumes)+len(k.Images) == 0 && raw["all_volumes"] == nil {

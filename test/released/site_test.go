@@ -3,7 +3,6 @@
 package released
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,11 +19,6 @@ func siteBackupStillWorks(t *testing.T, c *Cluster) {
 			t.Fatal(err)
 		}
 		return out
-	}
-	// The upgrade has turned on the encryption of data.
-	upgraded := strings.Replace(read(t, c.siteFile()), "encrypt_data = false", "encrypt_data = true", 1)
-	if err := os.WriteFile(c.siteFile(), []byte(upgraded), 0o600); err != nil {
-		t.Fatal(err)
 	}
 	if out := run("config", "apply", c.siteFile(), "--dry-run", "-json"); !strings.Contains(out, `"changed": false`) {
 		t.Errorf("the stored configuration differs from the cluster: %s", out)
