@@ -11,12 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
@@ -33,7 +33,8 @@ type Manager struct {
 	nodes func(meta.Tx) ([]string, error)
 
 	trusted    atomic.Pointer[trusted]
-	listedKeys sync.Map // the IDs of the keys that Admit has accepted
+	listedKeys sync.Map    // the IDs of the keys that Admit has accepted
+	founded    atomic.Bool // this term has created the CA
 	reports    reports
 	progress   leader.Signal // a node has reported
 }
@@ -177,6 +178,7 @@ func (f *Manager) ensureAuthority(ctx context.Context) error {
 		if changed, err := authority.Found(tx, env.Now, a.Certificate(), sealed); !changed {
 			return "", err
 		}
+		f.founded.Store(true)
 		return "authority made", nil
 	})
 }

@@ -15,12 +15,16 @@ import (
 )
 
 // retireGrace is how long the leader tries to retire the secret before `ashlar status` reports that it has not.
-const retireGrace = time.Minute
+const retireGrace = 20 * time.Second
 
 // retireSecret retires the secret of a new or restored cluster as soon as no process needs it. An upgraded
 // cluster may have absent clients that have only the secret, so there an administrator decides.
 func (f *Manager) retireSecret(ctx context.Context) error {
 	if t := f.trusted.Load(); t.authority == nil || t.trust.SecretRetired {
+		return nil
+	}
+	// The clients of an earlier leader need time to connect to this one.
+	if !f.founded.Load() && f.term.Clock.Now().Sub(f.term.Began) < f.term.Dead {
 		return nil
 	}
 	if due, err := leader.Query(f.l, f.secretIsUnused); err != nil || !due {
