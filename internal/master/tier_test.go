@@ -204,8 +204,8 @@ func TestUnchangedReportsWriteNothingAndNeedASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, servers, shards := newTier(t, 3)
 		before, _ := c.leader().master.revision()
-		digest := shards.current().Digest
 		<-time.After(20 * time.Second)
+		digest := shards.current().Digest // the nodes may not have had the last map before
 		if after, _ := c.leader().master.revision(); after != before {
 			t.Errorf("the placement has changed from revision %d to %d", before, after)
 		}

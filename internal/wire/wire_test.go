@@ -30,6 +30,9 @@ func fill(v reflect.Value, n *uint64, depth int) {
 		for i := range v.NumField() {
 			fill(v.Field(i), n, depth)
 		}
+		if v.Type() == reflect.TypeFor[Holder]() { // it is not sent
+			v.FieldByName("Authority").SetZero()
+		}
 	case reflect.Slice:
 		if depth > 3 {
 			return
@@ -64,6 +67,12 @@ func normal(m Message) {
 	switch m := m.(type) {
 	case *Operation:
 		m.SplitsJournals, m.OldImageWriter, m.OldSnapshotReader, m.OldCloser, m.Client = false, false, false, false, 0
+	case *Trust:
+		m.Rotation = Rotation{}
+	case *TrustNow:
+		m.Trust.Rotation = Rotation{}
+	case *Certified:
+		m.Trust.Rotation = Rotation{}
 	case *Write:
 		m.Data = nil
 	case *Forward:

@@ -65,13 +65,13 @@ func TestUpgradeFromThePreviousReleaseAndFinish(t *testing.T) {
 	c.underLoad(t, func() {
 		a.Follow(a.Problem(wire.RiskUpgradeUnfinished, "upgrade finish").Next)
 		a.Follow(a.Problem(wire.RiskPoolExposed, "pool default has only 2 replicas").Next)
-		a.Healthy()
+		a.Healthy(wire.RiskSecretAccepted)
 		f.Dev("kill", node)
 		with(old, func() { _ = c.RunDev(f.Ctx, "start", node) }) // the node may exit at once
 		a.Problem(wire.RiskNodeOutdated, "node "+node+" is refused")
 		_ = c.RunDev(f.Ctx, "kill", node)
 		f.Dev("start", node)
-		a.Healthy()
+		a.Healthy(wire.RiskSecretAccepted)
 	})
 
 	// Older masters cannot lead, and leave the metadata as it is.
@@ -86,6 +86,6 @@ func TestUpgradeFromThePreviousReleaseAndFinish(t *testing.T) {
 			return strings.Contains(read(t, filepath.Join(c.Dir, "n1/log"))+read(t, filepath.Join(c.Dir, "n2/log"))+read(t, filepath.Join(c.Dir, "n3/log")), "unsupported version 2")
 		})
 	}
-	a.Healthy()
+	a.Healthy(wire.RiskSecretAccepted)
 	f.Check(replace(filepath.Join(c.MountDir, "last"), 0))
 }

@@ -35,6 +35,21 @@ func (s *site) expectInvalid(t *testing.T, text, reason string) {
 	}
 }
 
+// expectNeedsForce applies a file that is refused without Force, and then applies it with Force.
+func (s *site) expectNeedsForce(t *testing.T, text string) {
+	t.Helper()
+	s.expectRefused(t, text, "add --force")
+	_, err := s.applyConfig(text, siteconfig.Options{Force: true})
+	s.Check(err)
+}
+
+func (s *site) expectRefused(t *testing.T, text, reason string) {
+	t.Helper()
+	if _, err := s.applyConfig(text, siteconfig.Options{}); err == nil || !strings.Contains(err.Error(), reason) {
+		t.Errorf("%s: got %v; want a refusal with %q", text, err, reason)
+	}
+}
+
 // itemsAt returns a list of items in the volume "main". Each has a path in TOML, and perhaps further settings.
 func itemsAt(kind string, paths ...string) string {
 	settings := map[string]string{
@@ -55,7 +70,7 @@ func TestAConfigurationReachesDirectoriesWhoseNamesAreNotUTF8(t *testing.T) {
 	s.expectApplied(t, itemsAt("directory_pool", child))
 	const lifecycle = ", lifecycle = '<LifecycleConfiguration><Rule><Status>Enabled</Status><Prefix/>" +
 		"<Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>'"
-	s.expectInvalid(t, itemsAt("bucket", parent+lifecycle), "may delete existing objects")
+	s.expectRefused(t, itemsAt("bucket", parent+lifecycle), "may delete existing objects")
 	s.expectApplied(t, itemsAt("bucket", child+lifecycle))
 	for _, kind := range []string{"export", "share", "schedule"} { // their records cannot store such a path
 		s.expectInvalid(t, itemsAt(kind, child), "path")
@@ -69,9 +84,9 @@ func TestAConfigurationNeverFailsHalfwayAtAnInodeQuota(t *testing.T) {
 	s.expectInvalid(t, itemsAt("bucket", "'/r/a/b'")+itemsAt("share", "'/r/c/d'"), "inode quota of main:/r")
 	s.expectApplied(t, itemsAt("bucket", "'/r/a/b'")+itemsAt("share", "'/r/a/c'"))
 	s.expectInvalid(t, itemsAt("quota", "'/r', inodes = 5")+itemsAt("share", "'/r/d/e'"), "inode quota of main:/r")
-	s.expectApplied(t, itemsAt("quota", "'/r', inodes = 7")+itemsAt("share", "'/r/d/e'"))
-	s.expectApplied(t, itemsAt("quota", "'/r', inodes = 1")+itemsAt("share", "'/r/f'"))
-	s.expectApplied(t, itemsAt("quota", "'/r'", "'/unlimited'")+itemsAt("share", "'/r/g'"))
+	s.expectNeedsForce(t, itemsAt("quota", "'/r', inodes = 7")+itemsAt("share", "'/r/d/e'")) // because the share moves
+	s.expectNeedsForce(t, itemsAt("quota", "'/r', inodes = 1")+itemsAt("share", "'/r/f'"))
+	s.expectNeedsForce(t, itemsAt("quota", "'/r'", "'/unlimited'")+itemsAt("share", "'/r/g'"))
 }
 
 func TestAConfigurationChangesNothingAmongTheSnapshots(t *testing.T) {
@@ -93,7 +108,7 @@ func TestAConfigurationWeakensADefaultRetentionOnlyWithForce(t *testing.T) {
 	s.expectApplied(t, with(", retention = { mode = 'governance', days = 9 }"))
 	s.expectApplied(t, with(", retention = { mode = 'compliance', days = 10 }"))
 	for _, weaker := range []string{"", ", retention = { mode = 'compliance', days = 9 }", ", retention = { mode = 'governance', days = 11 }"} {
-		s.expectInvalid(t, with(weaker), "--force")
+		s.expectRefused(t, with(weaker), "--force")
 	}
 	_, err := s.applyConfig(with(""), siteconfig.Options{Force: true})
 	s.Check(err)

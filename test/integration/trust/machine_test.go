@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/node/faults"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 	"github.com/ashlarfs/ashlar/test/harness"
+	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
 // machine is a directory with all that an installed machine has, and an address.
@@ -73,6 +75,16 @@ func (m *machine) until(line string) {
 		}
 		return nil
 	})
+}
+
+// admin returns an administrator who works on the machine.
+func (m *machine) admin() *advice.Administrator {
+	return &advice.Administrator{T: m.t, Run: func(args ...string) (string, error) {
+		c := m.command(`exec ashlar "$@"`)
+		c.Args = slices.Concat(c.Args, []string{"sh"}, args)
+		out, err := c.Output()
+		return string(out), err
+	}}
 }
 
 // install is the command that installs the machine.

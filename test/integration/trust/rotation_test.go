@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 	"github.com/ashlarfs/ashlar/internal/transport/vault"
+	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -126,8 +127,10 @@ func TestARotationUnderLoadSurvivesAKillAtEveryStep(t *testing.T) {
 		continues()
 	}
 	n3.fails("ashlar trust rotate", "cron: no client has used the key")
-	n3.sh("ashlar status | grep 'rotation waits for cron'")
+	a := n3.admin()
+	a.Problem(wire.RiskRotationPending, "(?s)waits for cron.*which lists what it waits for")
 	cron.sh("ashlar status")
+	a.Healthy()
 	n1.until(rotationHasFinished)
 	continues()
 	restart(n1, n2, n3)

@@ -5,6 +5,9 @@ package trust
 import (
 	"syscall"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestARemovedNodeKeepsNoAccess(t *testing.T) {
@@ -51,4 +54,26 @@ func TestAMachineIsReinstalledWithoutALeader(t *testing.T) {
 	n1.sh("ashlar node force-quorum n1 --accept-data-loss")
 	n2.serves()
 	n2.until("! grep VOUCHER data/trust; ashlar trust status | grep 'secret *retired'; " + useFiles)
+}
+
+func TestStatusReportsASecretThatAClientKeepsInUse(t *testing.T) {
+	t.Parallel()
+	n1, _, _ := found(t, "--keep-secret")
+	laptop := newMachine(t, "laptop")
+	laptop.sh("cp -p " + n1.dir + "/etc/client.toml " + n1.dir + "/etc/secret etc")
+	c, err := client.Dial(t.Context(), laptop.dir+"/etc/client.toml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	n1.sh("sed -i /keep_secret/d etc/ashlar.toml")
+	restart(n1)
+	a := n1.admin()
+	p := a.Problem(wire.RiskSecretAccepted, "give a key to each client that uses the secret")
+	if err := c.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n1.until("! ashlar trust status | grep 'in use by'")
+	a.Follow(p.Next)
+	a.Healthy()
+	laptop.fails(useFiles, "secret was retired")
 }
