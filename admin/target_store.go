@@ -33,20 +33,29 @@ const (
 
 // TargetStore reads and changes the iSCSI configuration. It is safe for concurrent use.
 type TargetStore struct {
-	docs ashlar.DocumentStore
-	// secret is called for each read, because a rotation encrypts the accounts with a new secret.
-	secret func(context.Context) ([]byte, error)
+	docs    ashlar.DocumentStore
+	secrets secretSource // asked at each read, because a rotation encrypts the accounts with a new secret
 }
+
+// A secretSource supplies the cluster secret.
+type secretSource interface {
+	Secret(context.Context) ([]byte, error)
+}
+
+// fixedSecret is a secret that the caller has given.
+type fixedSecret string
+
+func (s fixedSecret) Secret(context.Context) ([]byte, error) { return []byte(s), nil }
 
 // NewTargetStore returns a store for the iSCSI configuration in docs. It uses the cluster secret to
 // encrypt the CHAP secrets. See also [Conn.TargetStore].
 func NewTargetStore(docs ashlar.DocumentStore, secret []byte) (*TargetStore, error) {
-	return &TargetStore{docs: docs, secret: func(context.Context) ([]byte, error) { return secret, nil }}, nil
+	return &TargetStore{docs: docs, secrets: fixedSecret(secret)}, nil
 }
 
 // TargetStore returns the cluster's iSCSI configuration.
 func (c *Conn) TargetStore(context.Context) (*TargetStore, error) {
-	return &TargetStore{docs: c, secret: c.Secret}, nil
+	return &TargetStore{docs: c, secrets: c}, nil
 }
 
 // Read returns a copy of the current configuration.
@@ -91,7 +100,7 @@ func (s *TargetStore) read(ctx context.Context) (*Targets, uint64, error) {
 		}
 		if len(again) == 0 || again[0].Version == t.docs[settingsDocument].Version {
 			t.sort()
-			secret, err := s.secret(ctx) // after the records, which a rotation may have just encrypted again
+			secret, err := s.secrets.Secret(ctx) // after the records, which a rotation may have just encrypted again
 			t.vault = vault.New(secret, vault.CHAPAccount)
 			return t, first, err
 		}
