@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -39,6 +40,19 @@ func (a connAdmin) EnsureVolume(ctx context.Context, name string) error {
 		return err
 	}
 	return nil
+}
+
+// Removed implements Admin.
+func (a connAdmin) Removed(ctx context.Context) (map[string]bool, error) {
+	keys, err := a.Keys(ctx)
+	removed := map[string]bool{}
+	for _, k := range keys {
+		if name, ok := strings.CutPrefix(k.Name, "node:"); ok {
+			others, seen := removed[name]
+			removed[name] = !k.Revoked.IsZero() && (others || !seen)
+		}
+	}
+	return removed, err
 }
 
 // GatewayDrained implements Admin.

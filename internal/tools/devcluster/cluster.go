@@ -19,6 +19,8 @@ type Admin interface {
 	Status(ctx context.Context) (*wire.Status, error)
 	// EnsureVolume makes a volume unless it is there.
 	EnsureVolume(ctx context.Context, name string) error
+	// Removed reports for each node name whether all its certificates are revoked.
+	Removed(ctx context.Context) (map[string]bool, error)
 	// GatewayDrained reports whether the masters confirm that a gateway is drained.
 	GatewayDrained(ctx context.Context, name string) (bool, error)
 	// EnsureS3 creates the S3 key unless it exists, and returns the cluster's CA certificate.

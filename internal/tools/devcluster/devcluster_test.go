@@ -78,6 +78,7 @@ func (f *fakeAdmin) Status(context.Context) (*wire.Status, error) {
 }
 
 func (f *fakeAdmin) EnsureVolume(context.Context, string) error           { return nil }
+func (f *fakeAdmin) Removed(context.Context) (map[string]bool, error)     { return map[string]bool{}, nil }
 func (f *fakeAdmin) GatewayDrained(context.Context, string) (bool, error) { return false, nil }
 func (f *fakeAdmin) Close()                                               {}
 func (f *fakeAdmin) EnsureS3(context.Context, string, S3Credentials) ([]byte, error) {

@@ -125,7 +125,7 @@ func addS3Settings(file string, n Node) error {
 }
 
 // readyS3 creates the key and the files for clients, and waits until every gateway serves S3.
-func (c *Cluster) readyS3(ctx context.Context, a Admin, s *State) (at string, err error) {
+func (c *Cluster) readyS3(ctx context.Context, a Admin, s *State, members []Node) (at string, err error) {
 	authority, err := a.EnsureS3(ctx, s.Volume, *s.S3)
 	if errors.Is(err, errS3KeyRevoked) {
 		s.S3 = newS3Credentials()
@@ -142,7 +142,7 @@ func (c *Cluster) readyS3(ctx context.Context, a Admin, s *State) (at string, er
 	}
 	secure := tls.Dialer{Config: &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}}
 	secure.Config.RootCAs.AppendCertsFromPEM(authority)
-	for _, n := range s.Nodes {
+	for _, n := range members {
 		if n.S3 == "" {
 			continue
 		}

@@ -318,19 +318,20 @@ func (c *Cluster) becomeReady(ctx context.Context, s *State, o Options, ended ch
 
 // stages does what is left to do in order and names what it was at.
 func (c *Cluster) stages(ctx context.Context, a Admin, s *State, o Options, ended chan<- ending) (at string, err error) {
-	if err := c.readyNodes(ctx, a, s); err != nil {
+	members, err := readyNodes(ctx, a, s)
+	if err != nil {
 		return "the nodes", err
 	}
 	if err := a.EnsureVolume(ctx, s.Volume); err != nil {
 		return "the volume " + s.Volume, err
 	}
-	for _, n := range s.Nodes {
+	for _, n := range members {
 		if err := readyPortal(ctx, a, n.Name, n.Portal); err != nil {
 			return "the iSCSI portal " + n.Portal, err
 		}
 	}
 	if o.S3 {
-		if at, err := c.readyS3(ctx, a, s); err != nil {
+		if at, err := c.readyS3(ctx, a, s, members); err != nil {
 			return at, err
 		}
 	}
@@ -375,16 +376,20 @@ func (c *Cluster) diedEarly(s *State, e ending) error {
 	return ashlar.E("dev up", ashlar.Other, "", fmt.Errorf("%s; last lines of its log:\n%s", c.describe(s, e), tail(log)))
 }
 
-// readyNodes waits until the masters see every disk and all copies.
-func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
+// readyNodes waits until the masters see every disk and all copies. It returns the nodes that have not been
+// removed. The others cannot connect, because their certificates are revoked.
+func readyNodes(ctx context.Context, a Admin, s *State) (members []Node, err error) {
 	var lacks error
-	err := wait(ctx, func() bool {
-		st, err := a.Status(ctx)
-		if err != nil {
-			lacks = err
+	err = wait(ctx, func() bool {
+		var st *wire.Status
+		var removed map[string]bool
+		if st, lacks = a.Status(ctx); lacks == nil {
+			removed, lacks = a.Removed(ctx)
+		}
+		if lacks != nil {
 			return false
 		}
-		lacks = nil
+		members = slices.DeleteFunc(slices.Clone(s.Nodes), func(n Node) bool { return removed[n.Name] })
 		ok := countReadyNodes(st)
 		var what []string
 		if st.Leader == "" {
@@ -399,8 +404,8 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 		if n := len(st.Masters); up < n { // not those of s: a master may have been removed
 			what = append(what, fmt.Sprintf("%d of %d masters up", up, n))
 		}
-		if ok < len(s.Nodes) {
-			what = append(what, fmt.Sprintf("%d of %d nodes ready", ok, len(s.Nodes)))
+		if ok < len(members) {
+			what = append(what, fmt.Sprintf("%d of %d nodes ready", ok, len(members)))
 		}
 		if len(st.Groups) == 0 {
 			what = append(what, "no placement groups yet")
@@ -413,9 +418,9 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 		return lacks == nil
 	})
 	if err != nil && lacks != nil {
-		return fmt.Errorf("%w (%w)", lacks, err)
+		return nil, fmt.Errorf("%w (%w)", lacks, err)
 	}
-	return err
+	return members, err
 }
 
 // countReadyNodes counts the nodes that have a working disk, and the running nodes whose disks were all removed.
