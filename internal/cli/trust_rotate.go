@@ -128,7 +128,7 @@ metadata on reinstalled machines.
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust secret | ssh safe 'umask 077; cat > secret'
   ashlar trust secret -json`,
-		Args:    args(0, 0),
+		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.admin(func(a *admin.Conn) error {
 				if _, err := a.Trust(c.Context()); err != nil { // a removed node must not print an outdated secret
