@@ -40,13 +40,13 @@ func (c *Cluster) HasBuckets() bool {
 }
 
 // MakeBuckets creates the buckets, a key for them, and the locked object.
-func (c *Cluster) MakeBuckets(ctx context.Context) (*s3test.Client, error) {
+func (c *Cluster) MakeBuckets(ctx context.Context, keyFlags ...string) (*s3test.Client, error) {
 	for _, args := range [][]string{{PlainBucket, "main:/" + PlainBucket}, {LockedBucket, "main:/" + LockedBucket, "--object-lock"}} {
 		if _, err := c.Run(ctx, append([]string{"bucket", "create"}, args...)...); err != nil {
 			return nil, err
 		}
 	}
-	key, err := c.Run(ctx, "key", "create", "objects", "--s3", "--bucket", PlainBucket, "--bucket", LockedBucket, "-json")
+	key, err := c.Run(ctx, append([]string{"key", "create", "objects", "--s3", "--bucket", PlainBucket, "--bucket", LockedBucket, "-json"}, keyFlags...)...)
 	if err != nil {
 		return nil, err
 	}
