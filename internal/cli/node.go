@@ -226,9 +226,20 @@ func runNodeRemove(ctx context.Context, g *global, name string, roleNames []stri
 			if t, err := a.Trust(ctx); err == nil && !t.SecretRetired {
 				g.sayf("the machine still has the cluster secret, which grants access: run `ashlar trust retire-secret`")
 			}
+			sayKeysCreatedBy(ctx, g, a, name)
 		}
 		return err
 	})
+}
+
+// sayKeysCreatedBy names the valid client keys that were created on a node, which may have kept copies.
+func sayKeysCreatedBy(ctx context.Context, g *global, a *admin.Conn, node string) {
+	keys, _ := a.Keys(ctx) // fails on the removed node itself
+	for _, k := range keys {
+		if k.By == "node:"+node && k.Revoked.IsZero() && !strings.HasPrefix(k.Name, "node:") {
+			g.sayf("key %s was created on %s and is still valid; if the machine has a copy, run `ashlar key revoke %[1]s`", k.Name, node)
+		}
+	}
 }
 
 type drainOptions struct {

@@ -149,6 +149,14 @@ func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority
 		if !added || err != nil {
 			return nil, err
 		}
+		// A machine that joins under a known name takes that node's place, so the old system disk loses its access.
+		if _, joins := r.Msg.(*wire.Certify); joins && k.Holder.Kind == wire.HolderNode {
+			if n, err := authority.RevokeEarlier(tx, wall, &k.Holder); err != nil {
+				return nil, err
+			} else if n > 0 {
+				return keyEvent(&k.Holder, "created, and its earlier certificate revoked"), nil
+			}
+		}
 		return keyEvent(&k.Holder, "created"), nil
 	})
 }

@@ -213,6 +213,25 @@ func (s *State) revoke(tx key.Tx, now int64, k wire.Key) error {
 	return err
 }
 
+// RevokeEarlier revokes the other certificates of the node that h names, and returns their number.
+func RevokeEarlier(tx key.Tx, now int64, h *wire.Holder) (revoked int, err error) {
+	for page, after := (&wire.Keys{More: true}), wire.KeyID(0); page.More; {
+		if page, err = List(tx, after); err != nil {
+			return 0, err
+		}
+		for _, k := range page.Keys {
+			if after = k.Holder.ID; k.Holder.Kind != wire.HolderNode || k.Holder.Name != h.Name || after == h.ID || k.Revoked != 0 {
+				continue
+			}
+			if _, err := Revoke(tx, now, after); err != nil {
+				return 0, err
+			}
+			revoked++
+		}
+	}
+	return revoked, nil
+}
+
 // List returns a page of the keys whose IDs are above after.
 func List(tx key.Tx, after wire.KeyID) (page *wire.Keys, err error) {
 	page = new(wire.Keys)
