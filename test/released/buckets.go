@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/checksum"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3test"
@@ -40,13 +41,21 @@ func (c *Cluster) HasBuckets() bool {
 }
 
 // MakeBuckets creates the buckets, a key for them, and the locked object.
-func (c *Cluster) MakeBuckets(ctx context.Context, keyFlags ...string) (*s3test.Client, error) {
+func (c *Cluster) MakeBuckets(ctx context.Context) (*s3test.Client, error) {
 	for _, args := range [][]string{{PlainBucket, "main:/" + PlainBucket}, {LockedBucket, "main:/" + LockedBucket, "--object-lock"}} {
 		if _, err := c.Run(ctx, append([]string{"bucket", "create"}, args...)...); err != nil {
 			return nil, err
 		}
 	}
-	key, err := c.Run(ctx, append([]string{"key", "create", "objects", "--s3", "--bucket", PlainBucket, "--bucket", LockedBucket, "-json"}, keyFlags...)...)
+	create := []string{"key", "create", "objects", "--s3", "--bucket", PlainBucket, "--bucket", LockedBucket, "-json"}
+	help, err := c.Run(ctx, "key", "create", "--help")
+	if err != nil {
+		return nil, err
+	}
+	if strings.Contains(help, "--configure") { // implied before 0.16.0
+		create = append(create, "--configure")
+	}
+	key, err := c.Run(ctx, create...)
 	if err != nil {
 		return nil, err
 	}

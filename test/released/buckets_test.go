@@ -105,7 +105,7 @@ func TestOldReleaseBesideBuckets(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop()
-	s3, err := c.MakeBuckets(t.Context(), "--configure") // a data-only key would shut the old nodes out
+	s3, err := c.MakeBuckets(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
