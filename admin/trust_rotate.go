@@ -83,7 +83,10 @@ func (c *Conn) RotateTrust(ctx context.Context, o RotateOptions) (*Rotation, err
 	if !t.Rotating {
 		if !t.SecretRetired {
 			o.Progress.report("retiring the secret", 0, 0)
-			if err := c.RetireSecret(ctx, o.Force); err != nil {
+			if err := c.RetireSecret(ctx, o.Force); errors.Is(err, ashlar.Busy) && len(t.BySecret)+len(t.Uncertified) > 0 && !o.Force {
+				// With --force, this command would also cut off absent clients that it has not listed yet.
+				return nil, cmderr.Hintf(err, "first run `ashlar trust retire-secret`, which says how to resolve this; then run this command again")
+			} else if err != nil {
 				return nil, err
 			}
 		}
