@@ -44,10 +44,19 @@ type inviter struct {
 }
 
 type invitation struct {
-	by   rpc.Peer
-	used *wire.Join // for which; inviter.mu
+	by rpc.Peer
+	// early says that the token was created before the node knew a CA, when the secret was the only credential.
+	early bool
+	used  *wire.Join // for which; inviter.mu
 	// secretOnly says that the node got no certificate. inviter.mu guards it.
 	secretOnly bool
+}
+
+// authorized reports whether the token's creator may still add nodes. The console's connection outlives a
+// rotation. An early token outlives the secret, which a new cluster retires within seconds, but not a rotation.
+func (v *invitation) authorized(t *wire.Trust) bool {
+	rotated := t.Phase != wire.RotationNone || len(t.Bridges) > 0
+	return v.by.Local || v.early && !rotated || trust.Admits(t, &v.by.Holder, v.by.Addr) == nil
 }
 
 // Invite has a node's server answer wire.MakeToken and wire.Join. report tells the event log. The keeper
@@ -84,7 +93,7 @@ func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, 
 	t := &wire.Token{Addr: i.node.Advertise}
 	_, _ = rand.Read(t.Secret[:]) // never fails
 	id, end := i.ring.Invite(t)
-	i.tokens[id] = &invitation{by: *r.Peer}
+	i.tokens[id] = &invitation{by: *r.Peer, early: len(i.ring.Trust().Authority) == 0}
 	time.AfterFunc(valid, func() {
 		end()
 		i.mu.Lock()
@@ -151,7 +160,7 @@ func (i *inviter) giveBack(v *invitation, m *wire.Join) {
 func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *wire.Joined, noLeader error) (err error) {
 	own := i.ring.Credential()
 	switch {
-	case !v.by.Local && i.ring.Admits(&v.by.Holder, v.by.Addr) != nil: // the console's connection outlives a rotation
+	case !v.authorized(i.ring.Trust()):
 		return ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Holder))
 	// Without a leader, this node may have missed a revocation. So it trusts only its own administrator.
 	case noLeader != nil && (own.Provisional() || v.by.Holder.ID != own.Holder.ID || v.by.Holder.Name != own.Holder.Name):
