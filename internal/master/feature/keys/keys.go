@@ -41,7 +41,7 @@ type Manager struct {
 
 // New returns the Manager of a term. peers lists the connections to this node, and nodes the names of all nodes.
 func New(l leader.Leader, ring *trust.Ring, peers func() []*rpc.Peer, nodes func(meta.Tx) ([]string, error)) *Manager {
-	return &Manager{l: l, term: l.Term(), ring: ring, peers: peers, nodes: nodes, reports: reports{byNode: map[string]wire.SyncTrust{}}}
+	return &Manager{l: l, term: l.Term(), ring: ring, peers: peers, nodes: nodes, reports: reports{byNode: map[string]report{}}}
 }
 
 // Feature declares the operations on keys and trust settings.

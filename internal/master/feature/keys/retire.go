@@ -50,8 +50,16 @@ func (f *Manager) secretIsUnused(tx meta.Tx) (bool, error) {
 	nodes, err := f.nodes(tx)
 	for _, name := range nodes {
 		r := f.reports.of(name)
-		if r.KeepSecret || slices.ContainsFunc(append(slices.Clip(r.Invited), name), f.lacksCertificate) {
+		if r.KeepSecret || f.lacksCertificate(name) {
 			return false, err
+		}
+		for _, invited := range r.Invited {
+			if !f.lacksCertificate(invited) {
+				continue
+			}
+			if removed, err := authority.NodeRemoved(tx, invited); !removed {
+				return false, err
+			}
 		}
 	}
 	return !slices.ContainsFunc(f.peers(), func(p *rpc.Peer) bool { return p.Holder.Kind == wire.HolderSecret }), err

@@ -174,8 +174,10 @@ func TestTheOldCAGivesNoRightsUnderTheNewOne(t *testing.T) {
 func TestTheSecretIsRetiredOnlyWhenNothingNeedsIt(t *testing.T) {
 	inWorld(t, func(w *world) {
 		stored := w.trust().Authority
+		process := *n1
 		retired := func(report wire.SyncTrust) bool {
-			w.must(w.f.syncTrust, n1, &report)
+			process.Incarnation++
+			w.must(w.f.syncTrust, &process, &report)
 			w.check(w.f.retireSecret(t.Context()))
 			return w.trust().SecretRetired
 		}
@@ -193,6 +195,21 @@ func TestTheSecretIsRetiredOnlyWhenNothingNeedsIt(t *testing.T) {
 		}
 		if w.peers = nil; !retired(wire.SyncTrust{Stored: stored}) {
 			t.Error("not retired")
+		}
+	})
+}
+
+func TestALateReportAndARemovedNodeDoNotKeepTheSecret(t *testing.T) {
+	inWorld(t, func(w *world) {
+		pair, err := trust.NewKeyPair()
+		w.check(err)
+		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n4"}, PublicKey: pair.Public})
+		w.must(w.f.revoke, n1, &wire.Revoke{ID: trust.IDOf(pair.Public)})
+		w.MustChange(func(tx meta.Tx) error { key.StoreMark(tx, key.RetireSecret()); return nil })
+		w.must(w.f.syncTrust, n1, &wire.SyncTrust{Stored: w.trust().Authority, Invited: []string{"n4"}})
+		w.must(w.f.syncTrust, n1, &wire.SyncTrust{})
+		if w.check(w.f.retireSecret(t.Context())); !w.trust().SecretRetired {
+			t.Error("the secret is not retired")
 		}
 	})
 }

@@ -22,20 +22,29 @@ import (
 // reports has the last wire.SyncTrust of each node in this term.
 type reports struct {
 	mu     sync.Mutex
-	byNode map[string]wire.SyncTrust
+	byNode map[string]report
 }
 
-func (r *reports) set(node string, m *wire.SyncTrust) {
+type report struct {
+	wire.SyncTrust
+	process ashlar.Incarnation
+}
+
+// set ignores a report without a certificate that its process has already replaced. A node abandons such a
+// request when it has stored its certificate, and the next one may overtake it.
+func (r *reports) set(p *rpc.Peer, m *wire.SyncTrust) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.byNode[node] = *m
+	if old := r.byNode[p.Name]; len(m.Stored) > 0 || len(old.Stored) == 0 || old.process != p.Incarnation {
+		r.byNode[p.Name] = report{*m, p.Incarnation}
+	}
 }
 
 // of returns the zero report for a node that has sent none.
 func (r *reports) of(node string) wire.SyncTrust {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.byNode[node]
+	return r.byNode[node].SyncTrust
 }
 
 // syncTrust serves wire.SyncTrust.
@@ -59,7 +68,7 @@ func (f *Manager) noteReport(ctx context.Context, p *rpc.Peer, m *wire.SyncTrust
 		return err
 	}
 	if p.Role == wire.RoleNode {
-		f.reports.set(p.Name, m)
+		f.reports.set(p, m)
 		f.progress.Notify()
 	}
 	t := &f.trusted.Load().trust

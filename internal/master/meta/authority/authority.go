@@ -215,21 +215,37 @@ func (s *State) revoke(tx key.Tx, now int64, k wire.Key) error {
 
 // RevokeEarlier revokes the other certificates of the node that h names, and returns their number.
 func RevokeEarlier(tx key.Tx, now int64, h *wire.Holder) (revoked int, err error) {
-	for page, after := (&wire.Keys{More: true}), wire.KeyID(0); page.More; {
-		if page, err = List(tx, after); err != nil {
+	keys, err := keysOfNode(tx, h.Name)
+	for _, k := range keys {
+		if k.Holder.ID == h.ID || k.Revoked != 0 {
+			continue
+		}
+		if _, err := Revoke(tx, now, k.Holder.ID); err != nil {
 			return 0, err
 		}
+		revoked++
+	}
+	return revoked, err
+}
+
+// NodeRemoved reports whether a node has had certificates, and all of them are revoked.
+func NodeRemoved(tx key.Tx, name string) (bool, error) {
+	keys, err := keysOfNode(tx, name)
+	return len(keys) > 0 && !slices.ContainsFunc(keys, func(k wire.Key) bool { return k.Revoked == 0 }), err
+}
+
+func keysOfNode(tx key.Tx, name string) (keys []wire.Key, err error) {
+	for page, after := (&wire.Keys{More: true}), wire.KeyID(0); page.More; {
+		if page, err = List(tx, after); err != nil {
+			return nil, err
+		}
 		for _, k := range page.Keys {
-			if after = k.Holder.ID; k.Holder.Kind != wire.HolderNode || k.Holder.Name != h.Name || after == h.ID || k.Revoked != 0 {
-				continue
+			if after = k.Holder.ID; k.Holder.Kind == wire.HolderNode && k.Holder.Name == name {
+				keys = append(keys, k)
 			}
-			if _, err := Revoke(tx, now, after); err != nil {
-				return 0, err
-			}
-			revoked++
 		}
 	}
-	return revoked, nil
+	return keys, nil
 }
 
 // List returns a page of the keys whose IDs are above after.
