@@ -47,6 +47,7 @@ func (f *Manager) Feature() leader.Feature {
 		Operations: []leader.Operation{
 			{Request: &wire.CreateBucket{}, Audit: audit.Bucket, Needs: capabilityToCreate},
 			{Request: &wire.SetBucket{}, Audit: audit.Bucket},
+			{Request: &wire.SetBucketUser{}, Audit: audit.None}, // follows the change of a key, which has an event
 			{Request: &wire.DeleteBucket{}, Audit: audit.Bucket},
 			{Request: &wire.ImportBucket{}, Audit: audit.Bucket, Needs: func(wire.Message) wire.Capability { return wire.CapabilityBucketSnapshots }},
 			{Request: &wire.ListBuckets{}, Serve: f.listBuckets},
