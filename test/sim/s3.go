@@ -127,7 +127,7 @@ func (s *s3State) configure(ctx context.Context, k *sdk.Client, _ *sdk.Volume) (
 			return err
 		}
 	}
-	key := &admin.S3Key{Name: "clients", Buckets: []string{"*"}}
+	key := &admin.S3Key{Name: "clients", Buckets: []string{"*"}, Configure: true}
 	s.work.Secret, err = k.Admin().CreateS3Key(ctx, key, "")
 	s.work.AccessKey = key.AccessKey
 	return err
