@@ -63,7 +63,7 @@ func (r *round) makeBuckets(ctx context.Context, top ashlar.Inode) error {
 		_, berr := c.Admin().CreateBucket(ctx, name(dir), admin.BucketOptions{Volume: volume, Path: path.Join(r.work.Dir, dir), ObjectLock: dir == versionsDir})
 		err = errors.Join(err, berr)
 	}
-	key := &admin.S3Key{Name: r.work.Dir, Buckets: []string{admin.AllBuckets}}
+	key := &admin.S3Key{Name: r.work.Dir, Buckets: []string{admin.AllBuckets}, Configure: true}
 	secret, kerr := c.Admin().CreateS3Key(ctx, key, "")
 	if err = errors.Join(err, kerr, c.Close(ctx)); err != nil {
 		return err

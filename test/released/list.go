@@ -46,7 +46,7 @@ var leftOut = []string{
 var measured = []string{"drives", "inodes_free", "inodes_total", "latency_seconds", "round_trip_seconds"}
 
 // passing are the fields of that JSON which tell what is going on, and not what is stored.
-var passing = []string{"owner", "gateway", "repair", "alerts", "waiting", "next", "capacity"}
+var passing = []string{"owner", "gateway", "repair", "alerts", "waiting", "next", "capacity", "last_used"}
 
 // exported are the images whose bytes are part of a list.
 var exported = []string{"disk1", "disk1@one", "disk1@two", "disk2", "disk3"}
