@@ -175,6 +175,9 @@ func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *w
 		out.Certified.Certificate, out.Voucher, err = own.Vouch(m.Name, m.PublicKey)
 		return err
 	}
+	if err := i.checkName(ctx, m.Name); err != nil { // the new certificate revokes the earlier ones
+		return err
+	}
 	q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Holder.String()}
 	if err := i.leader.Call(ctx, q, &out.Certified); err != nil {
 		return err
