@@ -234,7 +234,10 @@ func runNodeRemove(ctx context.Context, g *global, name string, roleNames []stri
 
 // sayKeysCreatedBy names the valid client keys that were created on a node, which may have kept copies.
 func sayKeysCreatedBy(ctx context.Context, g *global, a *admin.Conn, node string) {
-	keys, _ := a.Keys(ctx) // fails on the removed node itself
+	keys, err := a.Keys(ctx)
+	if err != nil { // as on the removed node itself
+		g.sayf("cannot list the keys that were created on %s; run `ashlar key list` on another node", node)
+	}
 	for _, k := range keys {
 		if k.By == "node:"+node && k.Revoked.IsZero() && !strings.HasPrefix(k.Name, "node:") {
 			g.sayf("key %s was created on %s and is still valid; if the machine has a copy, run `ashlar key revoke %[1]s`", k.Name, node)
