@@ -58,7 +58,8 @@ func TestANodeKeepsOrRegainsItsCertificate(t *testing.T) {
 	}
 	ours.until("ashlar trust retire-secret")
 	ours.fails(ours.install("--dir other --join "+theirs.sh("ashlar node token")), "choose a different directory with --data")
-	ours.sh("ashlar node token | ashlar node join --config etc/ashlar.toml -json - | grep '\"name\"'")
+	ours.fails("ashlar node token | ashlar node join --config etc/ashlar.toml -", "a node with this name is running")
+	ours.sh("ashlar volume list")
 
 	ours.stop(syscall.SIGTERM)
 	ours.fails("echo damaged | tee data/trust >data/trust.mirror; ashlar serve --config etc/ashlar.toml", "only master, remove the file")
