@@ -83,6 +83,9 @@ func fill(ctx context.Context, binary, dir string, offered []string) ([]byte, er
 	if err := c.images(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.rotation(ctx); err != nil {
+		return nil, err
+	}
 	if err := c.services(ctx); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,14 @@ import (
 	"github.com/ashlarfs/ashlar/test/released"
 )
 
+// rotation replaces the CA and the secret, if the release can. It runs before there are keys to wait for.
+func (c *making) rotation(ctx context.Context) error {
+	if !c.has("trust rotate") {
+		return nil
+	}
+	return c.commands(ctx, "trust rotate")
+}
+
 // services makes keys, and by one of them all else that the first release had not.
 func (c *making) services(ctx context.Context) error {
 	if !c.has("key create") {
