@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"io/fs"
-	"os"
-	"path/filepath"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 )
 
@@ -20,12 +17,17 @@ const mirrorSuffix = ".mirror"
 // a damaged or older file. The mirror does not replace
 // a missing file: an administrator removes the file to discard the certificate.
 func Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.Ring, error) {
+	return Machine{}.Open(file, cluster, name, secret)
+}
+
+// Open is the function [Open] on the machine m.
+func (m Machine) Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.Ring, error) {
 	ring := trust.NewRing(secret, nil)
-	s, err := readFile(file, cluster)
+	s, err := m.readFile(file, cluster)
 	if errors.Is(err, fs.ErrNotExist) {
 		return ring, nil
 	}
-	if mirror, merr := readFile(file+mirrorSuffix, cluster); merr == nil {
+	if mirror, merr := m.readFile(file+mirrorSuffix, cluster); merr == nil {
 		switch {
 		case errors.Is(err, ashlar.Corrupt), errors.Is(err, ashlar.WrongCluster): // the cluster's name has no checksum
 			s, err = mirror, nil
@@ -43,8 +45,8 @@ func Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*t
 	return ring, nil
 }
 
-func readFile(file string, cluster ashlar.ClusterID) (*trust.Stored, error) {
-	text, err := os.ReadFile(file)
+func (m Machine) readFile(file string, cluster ashlar.ClusterID) (*trust.Stored, error) {
+	text, err := m.files().Read(file)
 	if err != nil {
 		return nil, err
 	}
@@ -59,29 +61,26 @@ func readFile(file string, cluster ashlar.ClusterID) (*trust.Stored, error) {
 }
 
 // mirroredText returns the text of a node's file, or nil unless its mirror is equal.
-func mirroredText(file string) []byte {
-	text, err := os.ReadFile(file)
-	if second, secondErr := os.ReadFile(file + mirrorSuffix); err != nil || secondErr != nil || !bytes.Equal(text, second) {
+func (m Machine) mirroredText(file string) []byte {
+	text, err := m.files().Read(file)
+	if second, secondErr := m.files().Read(file + mirrorSuffix); err != nil || secondErr != nil || !bytes.Equal(text, second) {
 		return nil
 	}
 	return text
 }
 
-// Save writes a node's file and its mirror.
-func Save(file string, s *trust.Stored) error {
+// save writes a node's file and its mirror.
+func (m Machine) save(file string, s *trust.Stored) error {
 	text, err := s.Text()
 	if err != nil {
 		return err
 	}
-	return saveText(file, text)
+	return m.saveText(file, text)
 }
 
-func saveText(file string, text []byte) error {
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+func (m Machine) saveText(file string, text []byte) error {
+	if err := m.files().Write(file, text); err != nil {
 		return err
 	}
-	if err := config.WriteFile(file, text, 0o600); err != nil {
-		return err
-	}
-	return config.WriteFile(file+mirrorSuffix, text, 0o600)
+	return m.files().Write(file+mirrorSuffix, text)
 }

@@ -37,12 +37,12 @@ func TestDamageToOneCopyOfTheFileLosesNoRevocation(t *testing.T) {
 
 	for what, b := range map[string][]byte{"zeroed": make([]byte, len(stale)), "stale": stale, "truncated": truncated} {
 		for _, name := range []string{file, file + mirrorSuffix} {
-			must(t, errors.Join(Save(file, &trust.Stored{Credentials: []*trust.Credential{c}, Trust: current}), os.WriteFile(name, b, 0o600)))
+			must(t, errors.Join(Machine{}.save(file, &trust.Stored{Credentials: []*trust.Credential{c}, Trust: current}), os.WriteFile(name, b, 0o600)))
 			ring, err := Open(file, cluster, "n1", nil)
 			if err != nil || ring.Credential() == nil || !ring.Trust().SecretRetired {
 				t.Fatalf("%s %s: the certificate or the revocation is lost: %v", name, what, err)
 			}
-			if must(t, NewKeeper(KeeperConfig{File: file, Ring: ring}).save()); mirroredText(file) == nil {
+			if must(t, NewKeeper(KeeperConfig{File: file, Ring: ring}).save()); (Machine{}).mirroredText(file) == nil {
 				t.Errorf("%s %s: the file was not rewritten", name, what)
 			}
 		}

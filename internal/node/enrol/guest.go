@@ -20,16 +20,22 @@ type Guest struct {
 	Cluster ashlar.ClusterID
 	Masters []config.Master
 
-	token *wire.Token
+	machine Machine
+	token   *wire.Token
 }
 
 // NewGuest asks the maker of a token which cluster it is of.
 func NewGuest(ctx context.Context, token string) (*Guest, error) {
+	return Machine{}.NewGuest(ctx, token)
+}
+
+// NewGuest is the function [NewGuest] on the machine m.
+func (m Machine) NewGuest(ctx context.Context, token string) (*Guest, error) {
 	t, err := trust.ParseToken(token)
 	if err != nil {
 		return nil, err
 	}
-	g := &Guest{token: t}
+	g := &Guest{machine: m, token: t}
 	r, err := g.ask(ctx, &wire.Join{})
 	if err != nil {
 		return nil, err
@@ -60,7 +66,7 @@ func (g *Guest) Join(ctx context.Context, name, file string) (secret []byte, err
 	if err != nil {
 		return nil, err
 	}
-	return r.Secret, Save(file, &trust.Stored{Credentials: []*trust.Credential{c}, Trust: &r.Certified.Trust, Secret: r.Secret})
+	return r.Secret, g.machine.save(file, &trust.Stored{Credentials: []*trust.Credential{c}, Trust: &r.Certified.Trust, Secret: r.Secret})
 }
 
 // Rules returns the cluster's requirements. It does not use up the token.
@@ -80,7 +86,7 @@ func (g *Guest) ask(ctx context.Context, m *wire.Join) (r wire.Joined, err error
 func (g *Guest) call(ctx context.Context, name string, request, reply wire.Message) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: name, Ring: trust.TokenRing(g.token)}, rpc.ClientOptions{})
+	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: name, Ring: trust.TokenRing(g.token)}, g.machine.RPC)
 	defer c.Close()
 	return c.Call(ctx, g.token.Addr, request, reply)
 }

@@ -28,7 +28,8 @@ type Leader interface {
 
 // KeeperConfig says whose ring is kept, and where.
 type KeeperConfig struct {
-	File string
+	Machine Machine
+	File    string
 	// SecretFile receives the new secret after a rotation. It may be empty.
 	SecretFile string
 	// KeepSecret keeps the masters from retiring the secret automatically.
@@ -60,7 +61,7 @@ type Keeper struct {
 
 // NewKeeper returns a keeper of a ring as Open returned it.
 func NewKeeper(c KeeperConfig) *Keeper {
-	return &Keeper{conf: c, look: make(chan struct{}, 1), interrupt: func() {}, newKeys: map[string]*trust.KeyPair{}, saved: mirroredText(c.File)}
+	return &Keeper{conf: c, look: make(chan struct{}, 1), interrupt: func() {}, newKeys: map[string]*trust.KeyPair{}, saved: c.Machine.mirroredText(c.File)}
 }
 
 // Look has the keeper see whether the certificate still names all hosts.
@@ -203,7 +204,7 @@ func (k *Keeper) save() error {
 		return err
 	}
 	if !bytes.Equal(text, k.saved) {
-		if err := saveText(k.conf.File, text); err != nil {
+		if err := k.conf.Machine.saveText(k.conf.File, text); err != nil {
 			return err
 		}
 		k.saved = text
