@@ -132,6 +132,9 @@ func (e *endpoint) resume() {
 		s.at = e.last
 	}
 	e.arm()
+	if e.peer != nil && e.peer.err != nil { // the other kernel has forgotten the connection, so keepalive probes still fail
+		e.keepalive()
+	}
 }
 
 // send puts a segment on its way.
