@@ -127,6 +127,7 @@ func (r *run) reconfigure(change func() error, ms ...*Machine) error {
 	defer r.mu.Unlock()
 	for _, m := range ms {
 		m.kill() // The end of a fault may have started it.
+		m.mustJoin = m.mustJoin || !m.hasRole()
 	}
 	err := change()
 	r.c.countRoles()

@@ -83,10 +83,7 @@ func (k *client) number() int { return workersMax * (100*k.life + k.id) }
 
 // newRPC returns what a session has its connections from.
 func (k *client) newRPC() *rpc.Client {
-	return rpc.NewClient(rpc.Identity{
-		Features: wire.FeatureSnapshots,
-		Cluster:  k.c.id, Role: wire.RoleClient, Name: k.name, Incarnation: ashlar.Incarnation(k.c.random()), Secret: k.c.secret,
-	}, rpc.ClientOptions{Clock: k.clock, Logger: k.c.logger(k.name), Dial: k.c.net.Dialer(k.name)})
+	return rpc.NewClient(k.c.identity(k.name, k.c.keyRing(k.name)), rpc.ClientOptions{Clock: k.clock, Logger: k.c.logger(k.name), Dial: k.c.net.Dialer(k.name)})
 }
 
 // open opens a session. The caller's goroutine counts as the client's until

@@ -57,7 +57,8 @@ type Config struct {
 type Cluster struct {
 	conf   Config
 	id     ashlar.ClusterID
-	secret []byte
+	secret []byte              // the first one
+	keys   map[string]*keyFile // by name; empty in a run without certificates
 	trace  *Trace
 	net    *Network
 
@@ -133,7 +134,7 @@ func newCluster(conf Config) *Cluster {
 		conf: conf, id: ashlar.ClusterID{0x51, byte(conf.Seed)}, secret: []byte("the secret of a simulated cluster"),
 		trace: newTrace(conf.Events), rng: rand.New(rand.NewPCG(conf.Seed, 1)), byName: map[string]*Machine{},
 		before: map[string][]int{}, private: map[string]ashlar.Inode{}, service: standbyService{renamed: make(chan string)},
-		s3: newS3State(),
+		s3: newS3State(), keys: map[string]*keyFile{},
 	}
 	c.survival = c.newTracker()
 	for _, l := range workloads {

@@ -162,7 +162,7 @@ func (r *run) replaceHardware(lost domain) (err error) {
 	for _, m := range lost.machines {
 		m.power(false)
 		dataDisks := len(m.disks) - 1
-		m.disks = nil
+		m.disks, m.mustJoin = nil, true
 		err = errors.Join(err, m.insertDisk("/data"))
 		for range dataDisks {
 			err = errors.Join(err, m.insertDisk(r.c.newPath()))

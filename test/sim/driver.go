@@ -16,6 +16,7 @@ func (r *run) disturb() error {
 		close(k.ready)
 	}
 	r.c.origin = time.Now()
+	r.startWithdrawal()
 	r.startInitiators()
 	r.startPublishing()
 	for _, k := range r.mounters {

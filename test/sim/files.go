@@ -35,14 +35,14 @@ func (k *client) openFiles(ctx context.Context) error {
 		return err
 	}
 	k.files = v
-	k.keepLock(k.name+"-files", v.conn, k.filesProcess())
+	k.keepLock(volumeName+":"+k.name+"-files", v.conn, k.filesProcess()) // a mount's key can take only such names
 	if !k.c.conf.has("leased") {
 		return nil
 	}
 	// After a lost session one refused change of names drops all later ones of its mount. So
 	// the names that hosts compete for have a mount of their own.
 	if k.contended, err = k.mount(ctx, "names"); err == nil {
-		k.keepLock(k.name+"-names", k.contended.conn, k.namesProcess())
+		k.keepLock(volumeName+":"+k.name+"-names", k.contended.conn, k.namesProcess())
 	}
 	return err
 }

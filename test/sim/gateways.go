@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/service"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
 )
 
 // What gateways serve: an image of which initiators use a few blocks, a chunk apart, and
@@ -123,22 +124,32 @@ func (p *process) startGateway(local *rpc.Local, process ashlar.Incarnation) {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.gateway = &gatewayRole{cancel: cancel, ended: make(chan error, 1)}
 	service.Handle(p.server, p.gateway.now.Load)
-	conf := plumbing.InNode(c.session("gateway "+m.name, m.name, m.clock), local, nil)
+	conf := plumbing.InNode(c.sessionWith(p.ring, "gateway "+m.name, m.name, m.clock), local, p.ring)
 	if !c.conf.NoWitness {
 		conf.Process = process
 	}
-	go func() { p.gateway.ended <- p.gateway.run(ctx, m, conf) }()
+	go func() { p.gateway.ended <- p.gateway.run(ctx, p, conf) }()
 }
 
 // session is how a machine's or client's process uses package client.
 func (c *Cluster) session(name, host string, clk *hostClock) sdk.Config {
-	return plumbing.WithClock(sdk.Config{
-		Cluster: c.id, Masters: c.masterAddrs(), Secret: c.secret, Name: name, Logger: c.logger(host), Dial: c.net.Dialer(host),
-		ObjectLifetime: c.conf.ObjectLifetime,
-	}, clk)
+	return c.sessionWith(c.keyRing(host), name, host, clk)
 }
 
-func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) error {
+// sessionWith is session with other credentials than the host's key. It uses the secret if ring is nil.
+func (c *Cluster) sessionWith(ring *trust.Ring, name, host string, clk *hostClock) sdk.Config {
+	conf := sdk.Config{
+		Cluster: c.id, Masters: c.masterAddrs(), Name: name, Logger: c.logger(host), Dial: c.net.Dialer(host),
+		ObjectLifetime: c.conf.ObjectLifetime,
+	}
+	if ring == nil {
+		conf.Secret = c.secret
+	}
+	return plumbing.WithClock(plumbing.InNode(conf, nil, ring), clk)
+}
+
+func (g *gatewayRole) run(ctx context.Context, p *process, conf sdk.Config) error {
+	m := p.m
 	k, err := sdk.DialConfig(ctx, conf)
 	if err != nil {
 		return nil // it is stopped before it began
@@ -154,10 +165,10 @@ func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) erro
 	addresses := g.float(m, k)
 	var served errgroup.Group
 	if m.c.conf.has(withS3) {
-		served.Go(func() error { return m.serveS3(ctx, conf) })
+		served.Go(func() error { return m.serveS3(ctx, conf, p.secret) })
 	}
 	if m.c.conf.Mounters > 0 {
-		m.serveNFS(ctx, conf, k)
+		m.serveNFS(ctx, conf, k, p.secret)
 	}
 	<-ctx.Done()
 	sctx, stop := context.WithTimeout(context.Background(), gatewayStop)

@@ -160,11 +160,11 @@ func lostHeads(conf Config, length time.Duration) (out Schedule) {
 }
 
 // serveNFS serves exports until ctx ends.
-func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, gateway *sdk.Client) {
+func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, gateway *sdk.Client, secret func() []byte) {
 	conf.Name = "nfs " + m.name
 	nfs.Run(ctx, nfs.Config{
 		Name: m.name, Lease: plumbing.Sessions(gateway),
-		Listen: fmt.Sprintf(":%d", nfsPort), Version3: true, Network: headNetwork{m}, Local: m.has, Secret: func() []byte { return conf.Secret }, Documents: gateway, Logger: conf.Logger,
+		Listen: fmt.Sprintf(":%d", nfsPort), Version3: true, Network: headNetwork{m}, Local: m.has, Secret: secret, Documents: gateway, Logger: conf.Logger,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			k, err := sdk.DialConfig(ctx, conf)
 			return nfs.Of(k), func() {

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -34,6 +35,8 @@ type Machine struct {
 	paused bool
 	on     bool // it has power
 
+	mustJoin bool // it needs a token before it can start, in a run with certificates
+
 	awaited  chan struct{} // closed when a change is sent to its gateway; nil if nobody waits
 	stranded []*stranded   // while it is paused
 }
@@ -50,6 +53,9 @@ type process struct {
 	client *rpc.Client
 	served chan struct{}
 	fs     machineFS
+
+	ring       *trust.Ring        // nil in a run without certificates
+	stopKeeper context.CancelFunc // likewise
 
 	stopping, stopped bool // a clean stop has begun, or is complete
 
@@ -85,9 +91,12 @@ func (m *Machine) start() {
 func (p *process) start() error {
 	m, c := p.m, p.m.c
 	log := slog.New(scrubLog{diskFailureLog{c.logger(m.name).Handler(), &c.diskFailure}, &c.findings})
+	if err := p.loadCredentials(); err != nil {
+		return err
+	}
 	id := rpc.Identity{
 		Features: wire.FeatureSnapshots,
-		Cluster:  c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret,
+		Cluster:  c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret, Ring: p.ring,
 	}
 	local := rpc.NewLocal()
 	p.server = rpc.NewServer(id, rpc.ServerOptions{Local: local, Addrs: []string{m.addr}, Clock: m.clock, Logger: log})
@@ -98,7 +107,7 @@ func (p *process) start() error {
 	}
 	if m.roles.master {
 		p.master, err = master.Start(master.Config{
-			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, Dir: m.disks[0].path + "/master", FS: p.fs,
+			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, Ring: p.ring, Dir: m.disks[0].path + "/master", FS: p.fs,
 			Chunkserver: m.roles.chunkserver, Masters: c.masterPeers(), Server: p.server, RPC: p.client, Clock: m.clock, Logger: log,
 			Fatal:    func(error) { m.crash() },
 			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoWitness: c.conf.NoWitness, RepairAfter: c.conf.RepairAfter,
@@ -111,6 +120,7 @@ func (p *process) start() error {
 		}
 	}
 	leader := masterconn.NewLeader(p.client, c.masterAddrs(), m.clock, log)
+	keepCredentials := p.newKeeper(leader)
 	w := masterconn.WitnessConfig{RPC: p.client, Leader: leader, Addr: m.addr, Clock: m.clock, Logger: log}
 	if !c.conf.NoWitness {
 		p.watchdog = newWatchdog(m, id.Incarnation)
@@ -123,7 +133,7 @@ func (p *process) start() error {
 	<-p.witnesses.Tried()
 	if m.roles.chunkserver {
 		conf := chunkserver.Config{
-			Name: m.name, Addr: m.addr, Rack: m.rack, DataDir: m.disks[0].path + "/chunkserver", Cluster: c.id, Secret: c.secret,
+			Name: m.name, Addr: m.addr, Rack: m.rack, DataDir: m.disks[0].path + "/chunkserver", Cluster: c.id, Secret: c.secret, Ring: p.ring,
 			BootID: m.bootID(), Server: p.server, RPC: p.client,
 			Leader: observedLeader{leader, c}, FS: p.fs, Clock: m.clock, Logger: log, Limits: c.conf.Tables,
 			Descriptors: chunkstore.NewDescriptorPool(len(m.disks[1:]) * cmp.Or(c.conf.Handles, chunkstore.HandlesDefault)),
@@ -152,6 +162,7 @@ func (p *process) start() error {
 	if !m.roles.master && !m.roles.chunkserver {
 		go p.pollLeader(leader)
 	}
+	go keepCredentials()
 	go func() {
 		defer close(p.served)
 		_ = p.server.Serve(ln) // ends with the process
@@ -286,6 +297,9 @@ func (m *Machine) stop() error {
 func (p *process) stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
+	if p.stopKeeper != nil {
+		p.stopKeeper()
+	}
 	var errs []error
 	if p.master != nil {
 		mctx, mcancel := context.WithTimeout(ctx, 2*time.Second)

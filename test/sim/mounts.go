@@ -33,7 +33,12 @@ type view struct {
 
 // dial opens another session on the client's host.
 func (k *client) dial(ctx context.Context, purpose string) (*sdk.Client, error) {
-	conf := k.c.session(k.name+"-"+purpose, k.name, k.clock)
+	return k.dialWith(ctx, k.name, purpose)
+}
+
+// dialWith is dial with one of the host's keys.
+func (k *client) dialWith(ctx context.Context, key, purpose string) (*sdk.Client, error) {
+	conf := k.c.sessionWith(k.c.keyRing(key), k.name+"-"+purpose, k.name, k.clock)
 	conf.Cred = &ashlar.Cred{Checked: true}
 	return sdk.DialConfig(ctx, conf)
 }
@@ -47,12 +52,12 @@ func disconnect(k *sdk.Client) {
 
 // mount mounts the volume on the client's host.
 func (k *client) mount(ctx context.Context, purpose string) (*view, error) {
-	return k.mountVolume(ctx, volumeName, purpose)
+	return k.mountVolume(ctx, mountKey(k.name), volumeName, purpose)
 }
 
-// mountVolume is mount for any volume.
-func (k *client) mountVolume(ctx context.Context, name, purpose string) (*view, error) {
-	c, err := k.dial(ctx, purpose)
+// mountVolume is mount for any key and volume.
+func (k *client) mountVolume(ctx context.Context, key, name, purpose string) (*view, error) {
+	c, err := k.dialWith(ctx, key, purpose)
 	if err != nil {
 		return nil, err
 	}

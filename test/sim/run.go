@@ -60,6 +60,7 @@ type run struct {
 
 	initiators []*initiator
 	mounters   []*mounter
+	withdrawal withdrawal
 
 	poolDirs   []ashlar.Inode  // whose pools change during the faults
 	replaced   []ashlar.DiskID // broken disks that the administrator has removed
@@ -83,10 +84,10 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	res := &Result{}
 	err := conf.Limits.Set()
 	for _, step := range []func() error{
-		r.setup, r.startSilence, r.startScrub, r.startBackups, r.startUpgrade, r.startTiers, r.startReassignments, r.disturb, func() error { return r.settle(res) },
-		r.checkRecovery, r.awaitLateWrites, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
+		r.setup, r.prepareWithdrawal, r.startSilence, r.startScrub, r.startBackups, r.startUpgrade, r.startTiers, r.startReassignments, r.disturb, func() error { return r.settle(res) },
+		r.endWithdrawal, r.checkWithdrawal, r.checkRecovery, r.awaitLateWrites, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
 		r.readDisk, r.readPublished, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endOwnerQuotas, r.endTrash, r.endScrub,
-		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.checkPools, r.restoreBackup, r.deleteVolumeSnapshots, r.salvageFiles, r.endTiers, r.flushMasters,
+		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.checkPools, r.restoreBackup, r.checkWithdrawal, r.deleteVolumeSnapshots, r.salvageFiles, r.endTiers, r.flushMasters,
 		r.stopAndCheckReplicas, r.checkSnapshotLeftovers, r.checkOwnerCounters,
 	} {
 		if err == nil {

@@ -30,7 +30,7 @@ const (
 func (m *Machine) s3Addr() string { return fmt.Sprintf("%s:%d", m.name, s3Port) }
 
 // serveS3 serves the buckets until ctx ends.
-func (m *Machine) serveS3(ctx context.Context, conf sdk.Config) error {
+func (m *Machine) serveS3(ctx context.Context, conf sdk.Config, secret func() []byte) error {
 	conf.Name, conf.Dial = "s3 "+m.name, m.dialStalling
 	store, err := plumbing.DialBuckets(ctx, conf, nil)
 	if err != nil {
@@ -40,7 +40,7 @@ func (m *Machine) serveS3(ctx context.Context, conf sdk.Config) error {
 	if err != nil {
 		return err
 	}
-	server := s3.New(s3.Config{Store: store, Secret: func() []byte { return m.c.secret }, Clock: m.clock, Logger: conf.Logger})
+	server := s3.New(s3.Config{Store: store, Secret: secret, Clock: m.clock, Logger: conf.Logger})
 	var tasks sync.WaitGroup
 	tasks.Go(func() { m.c.watchSessions(ctx, store) })
 	tasks.Go(func() {

@@ -16,6 +16,9 @@ const storedFiles = 6
 
 // setup starts all machines and clients and makes what they work on.
 func (r *run) setup() error {
+	if err := r.formCluster(); err != nil {
+		return fmt.Errorf("form the cluster: %w", err)
+	}
 	startAll(r.c.machines)
 	ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
 	defer cancel()

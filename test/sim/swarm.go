@@ -45,7 +45,7 @@ const (
 var percent = map[string]int{
 	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withS3: 30, withLimits: 50, withLone: 5, withDiskPower: 25,
 	withNFSDelegations: 60, withNFS3: 70, withNFSSilence: 40, withPublished: 60,
-	withCatalog: 35, withImageGroups: 20, withTrash: 40,
+	withCertificates: 40, withTrustRotation: 70, withCatalog: 35, withImageGroups: 20, withTrash: 40,
 	withScrub: 35, withLoss: 12, withBackups: 40, withoutArchive: 20, withActions: 20, withHardDisks: 20,
 
 	"blocks": 50, "names": 35, "locks": 30, "image": 40, "files": 55, "clones": 50, "leased": 30, "own": 25, "documents": 35,

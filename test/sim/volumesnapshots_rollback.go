@@ -59,7 +59,7 @@ func (w *worker) rollBackVolume() {
 		return
 	}
 	defer disconnect(second)
-	mounted, err := w.mountVolume(ctx, name, fmt.Sprint(w.id))
+	mounted, err := w.mountVolume(ctx, w.name, name, fmt.Sprint(w.id))
 	if tolerate(err) {
 		return
 	}
