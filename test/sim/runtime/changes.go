@@ -9,7 +9,30 @@ type change struct {
 	new   string
 }
 
-const ed25519File = "../crypto/internal/fips140/ed25519/ed25519.go"
+const (
+	ed25519File = "../crypto/internal/fips140/ed25519/ed25519.go"
+	ecdsaFile   = "../crypto/internal/fips140/ecdsa/ecdsa.go"
+)
+
+// ecdsaSource replaces the signatures of certificates and their keys. R and S begin with 1, because
+// their encoding drops leading zeros.
+const ecdsaSource = `func simSign(pub *PublicKey, hash []byte) *Signature {
+	h := sha512.New()
+	h.Write(pub.q)
+	h.Write(hash)
+	sum := h.Sum(nil)
+	sum[0], sum[32] = 1, 1
+	return &Signature{R: sum[:32], S: sum[32:]}
+}
+
+func simVerify(pub *PublicKey, hash []byte, sig *Signature) error {
+	if want := simSign(pub, hash); !bytes.Equal(sig.R, want.R) || !bytes.Equal(sig.S, want.S) {
+		return errors.New("ecdsa: signature did not verify")
+	}
+	return nil
+}
+
+`
 
 var changes = []change{
 	// Whoever waits for a mutex is blocked: its holder may be waiting for time.
@@ -76,6 +99,10 @@ var changes = []change{
 		"	h := sha512.New()\n	h.Write(priv.pub[:])\n	h.Write(message)\n	return h.Sum(signature[:0])\n"},
 	{ed25519File, 1, "	return verifyWithDom(pub, message, sig, domPrefixPure, \"\")\n",
 		"	if !bytes.Equal(sig, Sign(&PrivateKey{pub: pub.aBytes}, message)) {\n		return errors.New(\"ed25519: invalid signature\")\n	}\n	return nil\n"},
+	{ecdsaFile, 1, "	\"errors\"\n", "	\"crypto/internal/fips140/sha512\"\n	\"errors\"\n"},
+	{ecdsaFile, 1, "type curveID string\n", ecdsaSource + "type curveID string\n"},
+	{ecdsaFile, 2, "	return sign(c, priv, drbg, hash)\n", "	_ = drbg\n	return simSign(&priv.pub, hash), nil\n"},
+	{ecdsaFile, 1, "	return verify(c, pub, hash, sig)\n", "	return simVerify(pub, hash, sig)\n"},
 
 	// Scheduling: no preemption, no turns by count, a seeded order, nodes that
 	// are held.
