@@ -188,6 +188,10 @@ type snapshot struct {
 	notAtomic func(cause error)
 	// overwrite lets a restore use existing directories, and replace the files in them.
 	overwrite bool
+	// mayWiden lets such a restore give users more access than the live files do.
+	mayWiden bool
+	// destination returns the live path that such a restore gives to a path of the snapshot.
+	destination func(src string) string
 	// restoresObjects gives the copies the S3 metadata of their originals.
 	restoresObjects bool
 	// tempPrefix begins the temporary names of files and trees.
@@ -206,6 +210,8 @@ type snapshot struct {
 	unlinked map[ashlar.Inode]string
 	// separated has the names that became separate files, because their hard links are under another quota.
 	separated []string
+	// widened has the live files that a restore has refused, because their permissions are narrower than in the snapshot.
+	widened []WidenedFile
 }
 
 func (v *Volume) newSnapshot(made func(string)) *snapshot {
@@ -219,6 +225,8 @@ type fromTo struct {
 	src string
 	a   ashlar.Attr
 	dst ashlar.Inode
+	// left is set if dst is a live directory. It has the permissions with which the restore began to fill dst.
+	left *protection
 }
 
 // linked is what was made for the first name of a file with several.
@@ -284,7 +292,12 @@ func (s *snapshot) inParallel(walk func(*errgroup.Group) error) error {
 func (s *snapshot) finish() error {
 	for _, d := range slices.Backward(s.dirs) {
 		s.finished++
-		err := s.attributes(&d.a, d.dst, true)
+		restricted, err := s.wasRestricted(&d)
+		if restricted {
+			continue
+		} else if err == nil {
+			err = s.attributes(&d.a, d.dst, true)
+		}
 		if isGone(err) && !wire.InSnapshot(d.a.Inode) { // and with it the list that says who may enter: it stays closed
 			continue
 		}
@@ -300,11 +313,15 @@ func (s *snapshot) finish() error {
 
 // emptyDir makes a directory without what is in it.
 func (s *snapshot) emptyDir(a *ashlar.Attr, src string, dst entry) (ashlar.Inode, error) {
-	made, err := s.v.makeDir(dst, 0o700)
+	mode := uint16(0o700)
+	if s.overwrite {
+		mode = unfinishedMode
+	}
+	made, err := s.v.makeDir(dst, mode)
 	if err != nil {
 		return 0, pathError("snapshot", src, err)
 	}
-	s.dirs = append(s.dirs, fromTo{src, *a, made.Inode})
+	s.dirs = append(s.dirs, fromTo{src: src, a: *a, dst: made.Inode})
 	return made.Inode, nil
 }
 

@@ -49,11 +49,28 @@ func (s *snapshot) frozen(dir *ashlar.Attr, f func(*ashlar.Attr) error) error {
 // frozenDir clones a directory of a volume snapshot. Nothing in the source can change, so a missing
 // file is an error: the snapshot has been deleted.
 func (s *snapshot) frozenDir(g *errgroup.Group, a *ashlar.Attr, src string, dst entry) error {
-	into, existed, err := s.dirAt(a, src, dst)
-	if err != nil {
+	made, err := s.emptyDir(a, src, dst)
+	if err == nil {
+		return s.frozenEntries(g, a, src, made, false)
+	} else if !s.overwrite || !errors.Is(err, ashlar.Exist) {
 		return err
 	}
-	return s.frozenEntries(g, a, src, into, existed)
+	live, err := s.v.fs.Lookup(s.v.ctx, s.v.cred, dst.dir, dst.name)
+	if err == nil && live.Type != ashlar.TypeDir {
+		err = ashlar.E("", ashlar.NotDir, "", errors.New("the snapshot has a directory of this name; rename or remove the file first"))
+	}
+	if err != nil {
+		return pathError("restore", src, err)
+	}
+	return s.overwriteDir(g, a, &live, src)
+}
+
+// overwriteDir restores a directory of a volume snapshot into a live directory.
+func (s *snapshot) overwriteDir(g *errgroup.Group, a, live *ashlar.Attr, src string) error {
+	if usable, err := s.reuseDir(a, live, src); !usable {
+		return err
+	}
+	return s.frozenEntries(g, a, src, live.Inode, true)
 }
 
 // frozenEntries clones the entries of a directory of a volume snapshot into another directory.
@@ -100,23 +117,6 @@ func (v *Volume) entries(dir ashlar.Inode) ([]*wire.DirEntry, error) {
 	return all, err
 }
 
-// dirAt is emptyDir. If the clone may overwrite, it uses a directory that exists.
-func (s *snapshot) dirAt(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, existed bool, _ error) {
-	made, err := s.emptyDir(a, src, dst)
-	if !s.overwrite || !errors.Is(err, ashlar.Exist) {
-		return made, false, err
-	}
-	live, err := s.v.fs.Lookup(s.v.ctx, s.v.cred, dst.dir, dst.name)
-	if err == nil && live.Type != ashlar.TypeDir {
-		err = ashlar.E("", ashlar.NotDir, "", errors.New("the snapshot has a directory of this name; rename or remove the file first"))
-	}
-	if err != nil {
-		return 0, false, pathError("restore", src, err)
-	}
-	s.dirs = append(s.dirs, fromTo{src, *a, live.Inode})
-	return live.Inode, true, nil
-}
-
 // replace is file for a name that may exist. The name has its old or its new file at all times.
 func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 	v := s.v
@@ -131,6 +131,9 @@ func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 	case s.keeps(a, &live):
 		s.made(src)
 		return nil
+	}
+	if refused, err := s.compare(a, &live, src); refused || err != nil {
+		return err
 	}
 	hidden := entry{dst.dir, s.tempPrefix + newTag()}
 	if err := s.fileThen(a, src, hidden, func() error { return s.moveOver(a, hidden, dst.name) }); err != nil {
@@ -237,12 +240,17 @@ func (s *snapshot) removeClaimed() {
 	}
 }
 
+// isUnchanged reports whether a live file is a file of a snapshot, with the same data and attributes.
+func isUnchanged(a, live *ashlar.Attr) bool {
+	return live.Inode == inodeIn(live.Inode, a.Inode) && live.Ctime == a.Ctime && live.Version == a.Version
+}
+
 // keeps reports whether a live file is the unchanged file of the snapshot, and so stays in place.
 func (s *snapshot) keeps(a, live *ashlar.Attr) bool {
 	if live.Inode != inodeIn(live.Inode, a.Inode) {
 		return false
 	}
-	unchanged := live.Ctime == a.Ctime && live.Version == a.Version
+	unchanged := isUnchanged(a, live)
 	if a.Nlink == 1 {
 		return unchanged
 	}
@@ -257,17 +265,11 @@ func (s *snapshot) keeps(a, live *ashlar.Attr) bool {
 	return l.kept.Load()
 }
 
-// reportSplit reports the files that have lost a hard link. The restore has put the path src at dst.
-func (s *snapshot) reportSplit(src, dst string, o RestoreOptions) {
-	restored := func(name string) string {
-		if src != "." {
-			name = strings.TrimPrefix(name, src)
-		}
-		return path.Join(dst, name)
-	}
+// reportSplit reports the files that have lost a hard link.
+func (s *snapshot) reportSplit(o RestoreOptions) {
 	if o.QuotaSplit != nil {
 		for _, name := range s.separated {
-			o.QuotaSplit(restored(name))
+			o.QuotaSplit(s.destination(name))
 		}
 	}
 	if o.LinkSplit == nil {
@@ -279,7 +281,7 @@ func (s *snapshot) reportSplit(src, dst string, o RestoreOptions) {
 		if e, err := v.fs.Entry(v.ctx, v.cred, ino); isGone(err) || err == nil && e.Attr.Nlink == 0 {
 			continue
 		}
-		o.LinkSplit(restored(name))
+		o.LinkSplit(s.destination(name))
 	}
 }
 

@@ -95,7 +95,7 @@ func (x *scheduling) restoreAndCancel(s VolumeSnapshot, name, cancelAt string) {
 	ok(x.t, err)
 	ctx, cancel := context.WithCancel(x.t.Context())
 	defer cancel()
-	_ = v.WithContext(ctx).RestoreFrom(s, name, RestoreOptions{Overwrite: true, Restored: func(name string) { // it may have ended first
+	_ = v.WithContext(ctx).RestoreFrom(s, name, RestoreOptions{Overwrite: true, WidenAccess: true, Restored: func(name string) { // it may have ended first
 		if name == cancelAt {
 			cancel()
 		}
@@ -121,7 +121,7 @@ func TestARestoreKeepsUnchangedHardLinksAndReportsSplitOnes(t *testing.T) {
 		s := x.snapshot()
 		ok(t, errors.Join(x.v.Chmod("changed", 0o600), x.v.Chmod("a/tree/inner", 0o600)))
 		var split []string
-		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{Overwrite: true, LinkSplit: func(name string) { split = append(split, name) }}))
+		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{Overwrite: true, WidenAccess: true, LinkSplit: func(name string) { split = append(split, name) }}))
 		if len(split) != 1 || split[0] != "a/tree/deep/two" || x.attr("a/tree/deep/two").Mode != 0o640 || x.attr("changed").Mode != 0o600 {
 			t.Errorf("the restore has reported %v as split", split)
 		}
@@ -175,7 +175,7 @@ func TestARestoreSplitsHardLinksAtAQuota(t *testing.T) {
 		s := x.snapshot()
 		ok(t, x.v.Chmod(names[0], 0o600))
 		var split []string
-		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{Overwrite: true, QuotaSplit: func(name string) { split = append(split, name) }}))
+		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{Overwrite: true, WidenAccess: true, QuotaSplit: func(name string) { split = append(split, name) }}))
 		for _, name := range names {
 			if a := x.attr(name); a.Mode != 0o640 || a.Nlink != 2 {
 				t.Errorf("%s has the mode %o and %d links", name, a.Mode, a.Nlink)

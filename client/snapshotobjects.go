@@ -50,56 +50,81 @@ func (s *snapshot) publish(a *ashlar.Attr, from entry, key string) (bool, error)
 	return done.Yes, err
 }
 
-// unmappedObjects restores the objects below a path whose keys are not paths. They can return only to their own bucket.
-func (v restore) unmappedObjects(from VolumeSnapshot, saved []wire.SavedBucket, name string, o RestoreOptions) error {
+// unmapped is an object of a snapshot whose key is not a path.
+type unmapped struct {
+	bucket *wire.SavedBucket
+	key    string
+	inode  ashlar.Inode // in the snapshot
+	src    string       // the path of its bucket and its key
+}
+
+// eachUnmapped calls f for the unmapped objects below a path that can return to their bucket. It returns the others.
+func (v restore) eachUnmapped(s *snapshot, from VolumeSnapshot, name string, o RestoreOptions, f func(unmapped)) (left []string, _ error) {
+	if len(v.saved) == 0 {
+		return nil, nil
+	}
 	live, err := v.c.Admin().Buckets(v.ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	dirs, top := map[uint64]string{}, asPrefix(name)
 	for _, b := range live {
 		dirs[b.ID] = asPrefix(b.Path)
 	}
-	s := v.newSnapshot(o.Restored)
-	s.overwrite = true
-	var left []string
-	err = s.withTempNames(func() error {
-		return s.inParallel(func(g *errgroup.Group) error {
-			for _, b := range saved {
-				dir, returns := dirs[b.ID]
-				if returns = returns && cmp.Or(o.To, name) == name; !returns {
-					var err error
-					if dir, err = v.prefixIn(from, b.Root); unlessRefused(err) != nil {
-						return err
-					} else if err != nil { // the caller could not read its objects either
-						continue
-					}
-				}
-				if !strings.HasPrefix(dir, top) && !strings.HasPrefix(top, dir) {
-					continue
-				}
-				err := state.EachBucketEntry(v.ctx, v.c.do, wire.ListBucketEntries{Volume: v.fs.Volume().ID, Root: b.Root, To: from.ID}, func(page *wire.BucketEntryList) (bool, error) {
-					for _, e := range page.Added {
-						if e.Position != 0 { // only old versions follow
-							return false, nil
-						}
-						switch src := dir + e.Key; {
-						case !strings.HasPrefix(src, top):
-						case !returns:
-							left = append(left, src)
-						default:
-							g.Go(func() error { return pathError("restore", src, s.unmappedObject(from, &b, e, src[1:], o.Overwrite)) })
-						}
-					}
-					return true, s.stopped()
-				})
-				if err != nil {
-					return err
-				}
+	for _, b := range v.saved {
+		dir, returns := dirs[b.ID]
+		if returns = returns && cmp.Or(o.To, name) == name; !returns {
+			if dir, err = v.prefixIn(from, b.Root); unlessRefused(err) != nil {
+				return nil, err
+			} else if err != nil { // the caller could not read its objects either
+				continue
 			}
-			return nil
+		}
+		if !strings.HasPrefix(dir, top) && !strings.HasPrefix(top, dir) {
+			continue
+		}
+		err := s.eachUnmappedEntry(from, b.Root, func(e wire.BucketEntry) {
+			switch src := dir + e.Key; {
+			case !strings.HasPrefix(src, top):
+			case !returns:
+				left = append(left, src)
+			default:
+				f(unmapped{&b, e.Key, inodeIn(from.Root, e.Inode), src[1:]})
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return left, nil
+}
+
+func (s *snapshot) eachUnmappedEntry(from VolumeSnapshot, root ashlar.Inode, f func(wire.BucketEntry)) error {
+	v := s.v
+	return state.EachBucketEntry(v.ctx, v.c.do, wire.ListBucketEntries{Volume: v.fs.Volume().ID, Root: root, To: from.ID}, func(page *wire.BucketEntryList) (bool, error) {
+		for _, e := range page.Added {
+			if e.Position != 0 { // only old versions follow
+				return false, nil
+			}
+			f(e)
+		}
+		return true, s.stopped()
+	})
+}
+
+// unmappedObjects restores the objects below a path whose keys are not paths. They can return only to their own bucket.
+func (v restore) unmappedObjects(from VolumeSnapshot, name string, o RestoreOptions) error {
+	s := v.newOverwrite(from, name, place{}, o)
+	var left []string
+	err := s.withTempNames(func() error {
+		return s.inParallel(func(g *errgroup.Group) (err error) {
+			left, err = v.eachUnmapped(s, from, name, o, func(u unmapped) {
+				g.Go(func() error { return pathError("restore", "/"+u.src, s.unmappedObject(u, o.Overwrite)) })
+			})
+			return err
 		})
 	})
+	err = cmp.Or(err, pathError("restore", name, s.wideningError(true)))
 	if err != nil || len(left) == 0 {
 		return err
 	}
@@ -129,24 +154,56 @@ func (v restore) prefixIn(from VolumeSnapshot, dir ashlar.Inode) (string, error)
 // asPrefix returns a path with a slash at both ends.
 func asPrefix(name string) string { return strings.TrimSuffix(path.Join("/", name), "/") + "/" }
 
-func (s *snapshot) unmappedObject(from VolumeSnapshot, b *wire.SavedBucket, e wire.BucketEntry, src string, overwrite bool) error {
-	v := s.v
+// liveObject returns the inode of the current object with the key of u, or 0.
+func (s *snapshot) liveObject(u unmapped) (ashlar.Inode, error) {
 	var live wire.BucketObject
-	err := v.c.do(v.ctx, &wire.GetObject{BucketRef: wire.BucketRef{Name: b.Name, ID: b.ID}, Key: e.Key}, &live)
-	switch {
-	case errors.Is(err, ashlar.NotExist) || err == nil && live.Marker:
-	case err != nil || live.Inode == e.Inode:
-		return err
-	case !overwrite:
-		return refuse(ashlar.Exist)
+	err := s.v.c.do(s.v.ctx, &wire.GetObject{BucketRef: wire.BucketRef{Name: u.bucket.Name, ID: u.bucket.ID}, Key: u.key}, &live)
+	if errors.Is(err, ashlar.NotExist) || err == nil && live.Marker {
+		return 0, nil
 	}
-	a, err := v.fs.GetAttr(v.ctx, v.cred, inodeIn(from.Root, e.Inode))
+	return live.Inode, err
+}
+
+// compareUnmapped is compare for an unmapped object.
+func (s *snapshot) compareUnmapped(u unmapped) error {
+	live, err := s.liveObject(u)
+	if err == nil && live != 0 && live != inodeIn(live, u.inode) {
+		_, err = s.compareObject(u, live)
+	}
+	return pathError("restore", "/"+u.src, err)
+}
+
+func (s *snapshot) compareObject(u unmapped, live ashlar.Inode) (refused bool, _ error) {
+	a, err := s.v.fs.GetAttr(s.v.ctx, s.v.cred, u.inode)
+	if err != nil {
+		return false, err
+	}
+	current, err := s.v.fs.GetAttr(s.v.ctx, s.v.cred, live)
+	if err != nil {
+		return false, unlessGone(err)
+	}
+	return s.compare(&a, &current, u.src)
+}
+
+func (s *snapshot) unmappedObject(u unmapped, overwrite bool) error {
+	v := s.v
+	switch live, err := s.liveObject(u); {
+	case err != nil || live != 0 && live == inodeIn(live, u.inode):
+		return err
+	case live != 0 && !overwrite:
+		return refuse(ashlar.Exist)
+	case live != 0:
+		if refused, err := s.compareObject(u, live); refused || err != nil {
+			return err
+		}
+	}
+	a, err := v.fs.GetAttr(v.ctx, v.cred, u.inode)
 	if err != nil {
 		return err
 	}
-	hidden := entry{b.Root, s.tempPrefix + newTag()}
-	return s.fileThen(&a, src, hidden, func() error {
-		done, err := s.publish(&a, hidden, e.Key)
+	hidden := entry{u.bucket.Root, s.tempPrefix + newTag()}
+	return s.fileThen(&a, u.src, hidden, func() error {
+		done, err := s.publish(&a, hidden, u.key)
 		if err == nil && !done {
 			return ashlar.E("", ashlar.Conflict, "", errors.New("the key now belongs to another bucket"))
 		}

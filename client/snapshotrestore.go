@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -25,6 +26,9 @@ type RestoreOptions struct {
 	// the snapshot. Files that the snapshot does not have are kept, except for the temporary files
 	// of interrupted restores.
 	Overwrite bool
+	// WidenAccess lets Overwrite restore an owner, group, mode or ACL that gives a user more access than the
+	// live file or directory does. Without it, such a restore fails with a [WideningError] and changes nothing.
+	WidenAccess bool
 	// Restored, if set, is called with the name of each file and directory, from several goroutines.
 	Restored func(name string)
 	// LinkSplit, if set, is called with the path of each replaced file that had a hard link which was not
@@ -58,17 +62,18 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	if unlessRefused(err) != nil {
 		return pathError("restore", name, err)
 	}
-	r := restore{v, buckets.Yes}
+	r := restore{v, buckets.Yes, saved}
 	if err := r.files(from, name, o); err != nil || len(saved) == 0 {
 		return err
 	}
-	return r.unmappedObjects(from, saved, name, o)
+	return r.unmappedObjects(from, name, o)
 }
 
 // restore is one call of RestoreFrom.
 type restore struct {
 	*Volume
-	buckets bool // the volume has S3 buckets
+	buckets bool               // the volume has S3 buckets
+	saved   []wire.SavedBucket // the buckets of the snapshot
 }
 
 func (v restore) newSnapshot(made func(string)) *snapshot {
@@ -95,8 +100,11 @@ func (v restore) files(from VolumeSnapshot, name string, o RestoreOptions) error
 	}
 	needsParents := errors.Is(err, ashlar.NotExist) && (dst == name || o.MakeParents)
 	if err == nil && live.exists && !o.Overwrite {
-		err = refuse(ashlar.Exist)
+		return pathError("restore", dst, refuse(ashlar.Exist))
 	} else if err == nil || needsParents {
+		err = v.checkAccess(from, &a, name, live, o)
+	}
+	if err == nil {
 		err = state.ReportRestore(v.ctx, v.c.do, wire.ReportRestore{Source: from.String() + ":" + path.Join("/", name), Target: v.Name() + ":" + path.Join("/", dst)})
 	}
 	switch {
@@ -107,24 +115,70 @@ func (v restore) files(from VolumeSnapshot, name string, o RestoreOptions) error
 	case !live.exists:
 		return v.restoreNew(&a, name, dst, o.Restored)
 	}
-	s := v.newSnapshot(o.Restored)
-	s.overwrite = true
-	defer s.reportSplit(name, dst, o)
-	if home, err := past.find(v.ctx, path.Join(name, SnapshotsDir), false); err == nil && live.attr.Inode == v.root {
-		s.skip = home.Inode
+	s := v.newOverwrite(from, name, live, o)
+	defer s.reportSplit(o)
+	if err := s.overwriteAt(&a, name, live); err != nil {
+		return pathError("restore", dst, err)
 	}
+	return pathError("restore", dst, s.wideningError(true))
+}
+
+// newOverwrite returns the state for the restore of a path over the live place.
+func (v restore) newOverwrite(from VolumeSnapshot, name string, live place, o RestoreOptions) *snapshot {
+	s := v.newSnapshot(o.Restored)
+	s.overwrite, s.mayWiden = true, o.WidenAccess
+	s.destination = func(src string) string {
+		if name != "." {
+			src = strings.TrimPrefix(src, name)
+		}
+		return path.Join(cmp.Or(o.To, name), src)
+	}
+	if live.attr.Inode == v.root {
+		if home, err := v.InSnapshot(from).find(v.ctx, path.Join(name, SnapshotsDir), false); err == nil {
+			s.skip = home.Inode
+		}
+	}
+	return s
+}
+
+// checkAccess fails with a WideningError before a restore changes anything. It reads each directory that
+// both the snapshot and the destination have.
+func (v restore) checkAccess(from VolumeSnapshot, a *ashlar.Attr, name string, live place, o RestoreOptions) error {
+	if !o.Overwrite || o.WidenAccess {
+		return nil
+	}
+	s := v.newOverwrite(from, name, live, o)
+	err := s.inParallel(func(g *errgroup.Group) error {
+		if live.exists {
+			if err := s.compareTree(g, a, &live.attr, name); err != nil {
+				return err
+			}
+		}
+		_, err := v.eachUnmapped(s, from, name, o, func(u unmapped) { g.Go(func() error { return s.compareUnmapped(u) }) })
+		return err
+	})
+	return cmp.Or(err, s.wideningError(false))
+}
+
+// overwriteAt restores a file or tree over one that exists.
+func (s *snapshot) overwriteAt(a *ashlar.Attr, src string, live place) error {
 	switch {
 	case a.Type != ashlar.TypeDir:
-		return pathError("restore", dst, s.withTempNames(func() error {
+		return s.withTempNames(func() error {
 			s.removeAbandoned(live.parent)
-			return s.inParallel(func(*errgroup.Group) error { return s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}) })
-		}))
+			return s.inParallel(func(*errgroup.Group) error { return s.replace(a, src, entry{live.parent, cmp.Or(live.base, ".")}) })
+		})
 	case live.attr.Type != ashlar.TypeDir:
-		return pathError("restore", dst, refuse(ashlar.NotDir))
+		return refuse(ashlar.NotDir)
 	}
-	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
 	return s.finishAfter(s.withTempNames(func() error {
-		return s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
+		return s.inParallel(func(g *errgroup.Group) error {
+			now, err := s.v.fs.GetAttr(s.v.ctx, s.v.cred, live.attr.Inode) // checkAccess may have taken long
+			if err != nil {
+				return err
+			}
+			return s.overwriteDir(g, a, &now, src)
+		})
 	}))
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 var changeMarks = map[string]string{client.ChangeAdded: "+", client.ChangeRemoved: "-", client.ChangeModified: "M", client.ChangeRenamed: "R"}
@@ -119,6 +120,11 @@ trash is off, --overwrite therefore needs --force. Files that the snapshot does
 not have are kept. If a replaced file has a hard link that is not restored, that
 link keeps the newer contents, and the command prints a warning.
 
+--overwrite also restores the owners, modes and ACLs of files and directories.
+If that would give any user more access than now, the command lists the paths
+and changes nothing. Add --force to restore these permissions too, for example
+after an unwanted chmod or chown.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot restore main@monday /projects/report
   ashlar snapshot restore main@monday /projects --to /projects.monday
@@ -140,13 +146,14 @@ link keeps the newer contents, and the command prints a warning.
 						return err
 					}
 				}
+				o.WidenAccess = force
 				return restoreFromSnapshot(g, v, s, a[1], o)
 			})
 		},
 	}
 	c.Flags().StringVar(&o.To, "to", "", "restore to this path in the volume instead of the original path")
 	c.Flags().BoolVar(&o.Overwrite, "overwrite", false, "replace existing files with their versions in the snapshot")
-	c.Flags().BoolVar(&force, "force", false, "with --overwrite: delete the replaced files permanently if the trash is off")
+	c.Flags().BoolVar(&force, "force", false, "with --overwrite: restore wider permissions, and delete the replaced files permanently if the trash is off")
 	return c
 }
 
@@ -156,7 +163,7 @@ func (g *global) checkReplacedFilesAreKept(ctx context.Context, s client.VolumeS
 		return err
 	}
 	return hintf(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the files that --overwrite replaces would be lost permanently", s.Volume),
-		"`ashlar snapshot diff %s` lists the changed files; turn the trash on with `ashlar trash set %s --keep 1d`, or add --force", s, s.Volume)
+		"`ashlar snapshot diff %s` lists the changed files; turn the trash on with `ashlar trash set %s --keep 1d`, or add --force, which also restores wider permissions", s, s.Volume)
 }
 
 func (g *global) hasTrash(ctx context.Context, volume string) (on bool, err error) {
@@ -216,6 +223,9 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 	warnOfFiles(g, split, "these files had hard links that were not restored; those links are now separate files with the newer contents", relink)
 	warnOfFiles(g, separated, "these files were restored as separate files, because their other hard links are under another quota",
 		"if you need the links, remove the quota with `ashlar quota remove`, restore again, and set the quota again")
+	if widening, ok := errors.AsType[*client.WideningError](err); ok {
+		return explainWidening(s.Volume, widening)
+	}
 	to := s.Volume + ":" + path.Join("/", cmp.Or(o.To, name))
 	switch {
 	case errors.Is(err, ashlar.Conflict) && o.To == "":
@@ -234,6 +244,19 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 	}
 	g.sayf("restored %s from snapshot %s (files and directories: %d)", ashlar.Printable(to), s, count.Load())
 	return nil
+}
+
+// explainWidening lists the files whose permissions keep a restore from overwriting them.
+func explainWidening(volume string, e *client.WideningError) error {
+	const next = "to restore these permissions too, add --force; to keep them, restore to another path with --to PATH, or restore only other paths"
+	if e.Started {
+		return hintf(fmt.Errorf("the restore is incomplete, because permissions have changed while it was running: %w", e), next)
+	}
+	effects := make(weakening.Effects, len(e.Files))
+	for i, f := range e.Files {
+		effects[i].Text = ashlar.Printable(volume+":"+path.Join("/", f.Path)) + ": " + f.Change
+	}
+	return hintf(effects.Confirm(false), next)
 }
 
 // warnOfFiles prints a warning with a list of files, unless the list is empty.

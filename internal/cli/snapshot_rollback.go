@@ -21,7 +21,9 @@ func newVolumeSnapshotRollbackCmd(g *global) *cobra.Command {
 		Long: `Returns all files of a volume to their state in a snapshot. Without --force,
 the command changes nothing. It first takes a snapshot of the current state, so
 you can undo the rollback. All other snapshots are kept. Quotas keep their
-limits, but a directory that the rollback removes loses its quota.
+limits, but a directory that the rollback removes loses its quota. Owners, modes
+and ACLs return too, so a file that you have made private since can become
+readable again.
 
 Stop the programs that use the volume first. Mounts stay connected, but their
 file operations wait during the rollback, and open files change under the
