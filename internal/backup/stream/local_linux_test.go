@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -166,6 +167,20 @@ func TestARestoreResumesNoEmptyJournalOfAnotherUser(t *testing.T) {
 			t.Errorf("with the owner %d: got %v, want %v", owner, err, want)
 		}
 	}
+}
+
+func TestARestoreTakesItsTargetFromItsOwnerFirst(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	dir := t.TempDir()
+	check(t, os.Chown(dir, 1234, 1234))
+	_, err := RestoreDirectory(t.Context(), Observe(tree(Record{Name: "file", Type: ashlar.TypeFile}), func(*Record) {
+		if info, err := os.Stat(dir); err != nil || info.Sys().(*syscall.Stat_t).Uid != 0 {
+			t.Errorf("the target still has its owner: %v", err)
+		}
+	}), dir, RestoreOptions{})
+	check(t, err)
 }
 
 // oneFile is the stream of a single file from a backup.

@@ -108,6 +108,9 @@ func (n *localNode) open(_ context.Context, r *Record) (node, error) {
 	if err := unix.Chmod(self, mode); err != nil && !isAny(err, unix.ENOTSUP, unix.ENOSYS) && !isWithoutModes(fd) {
 		return nil, fmt.Errorf("cannot change the mode: %w", err)
 	}
+	if c.isTop && os.Geteuid() == 0 {
+		_ = unix.Chown(self, 0, -1) // setAttributes reports a file system that refuses owners
+	}
 	for _, name := range []string{acl.Default, acl.Access} {
 		if err := unix.Removexattr(self, name); err != nil && !isAny(err, unix.ENODATA, unix.ENOTSUP, unix.ENOSYS) {
 			return nil, fmt.Errorf("cannot remove the ACL: %w", err)

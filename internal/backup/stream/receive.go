@@ -46,15 +46,19 @@ type Received struct {
 type checkpoints struct {
 	every, work uint64
 	last        Position
+	restricting bool // the previous record was a restriction
 }
 
 func newCheckpoints(o ReceiveOptions, start Position) *checkpoints {
 	return &checkpoints{every: cmp.Or(o.CheckpointWork, checkpointWork), last: start}
 }
 
-// before reports whether a checkpoint is due before a record.
+// before reports whether a checkpoint is due before a record. One follows the restrictions of a stream, because
+// they must be durable before the data that they protect.
 func (c *checkpoints) before(r *Record) bool {
-	due := c.work >= c.every && c.last.Before(r.At)
+	restricted := c.restricting
+	c.restricting = r.Kind == Attributes && r.At.Item == restrictionItem
+	due := (c.work >= c.every || restricted && !c.restricting) && c.last.Before(r.At)
 	if due {
 		c.work, c.last = 0, r.At
 	}

@@ -40,6 +40,11 @@ func apply(ctx context.Context, src Source, state *receiveState, p progress, o R
 	if err := state.setLocal(ctx, src.Header().Root, state.fs.Root()); err != nil {
 		return err
 	}
+	if h := src.Header(); h.Full() { // the attributes of the root come last
+		if err := (&volumeNode{fs: state.fs, inode: state.fs.Root()}).makePrivate(ctx); err != nil {
+			return err
+		}
+	}
 	if err := state.save(ctx, p); err != nil {
 		return err
 	}

@@ -65,8 +65,11 @@ func (w *treeWalk) exists(ctx context.Context, s client.VolumeSnapshot, ino ashl
 	return w.filter.continues(ctx, a)
 }
 
-// changes adds the removed names, then the new names with the new inodes, then the changed inodes.
+// changes adds the restrictions, the removed names, the new names with the new inodes, and then the changed inodes.
 func (w *treeWalk) changes(ctx context.Context) error {
+	if err := w.restrictions(ctx); err != nil {
+		return err
+	}
 	if w.start.Item < firstChangedItem {
 		buckets, err := w.removeBuckets(ctx)
 		if err != nil {

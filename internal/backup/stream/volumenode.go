@@ -44,9 +44,22 @@ func (n *volumeNode) create(ctx context.Context, r *Record) (node, error) {
 	return &volumeNode{fs: n.fs, inode: a.Inode, kind: r.Type}, err
 }
 
+// makePrivate closes an existing directory like a new one, until it gets its attributes. A key that
+// squashes root cannot take a directory from its owner.
+func (n *volumeNode) makePrivate(ctx context.Context) error {
+	m := &wire.SetAttr{Inode: n.inode, Valid: wire.SetMode, Mode: 0o700}
+	if !n.fs.Rights().Squash {
+		m.Valid |= wire.SetUID
+	}
+	if _, err := n.fs.SetAttr(ctx, superuser, m); err != nil {
+		return fmt.Errorf("cannot make the target directory private: %w", err)
+	}
+	return n.fs.Sync(ctx)
+}
+
 func (n *volumeNode) open(ctx context.Context, r *Record) (node, error) {
 	if r.Name == "." {
-		return n, nil
+		return n, n.makePrivate(ctx)
 	}
 	a, err := n.fs.Lookup(ctx, superuser, n.inode, r.Name)
 	if err != nil {
