@@ -176,7 +176,10 @@ func (c *Copier) prepare(src, dst Path, fi fs.FileInfo, at place) (l limits, isN
 	if existing.IsDir() != fi.IsDir() { // the copy fails
 		return l, false, nil
 	}
-	return l, false, c.closeExisting(dst, existing, source)
+	if err = c.closeExisting(dst, existing, source); err == nil && existing.IsDir() {
+		c.handOver(dst, existing, fi)
+	}
+	return l, false, err
 }
 
 func (c *Copier) dir(ctx context.Context, src, dst Path, l limits) error {

@@ -213,3 +213,28 @@ func TestAPlainCopyAdmitsNoFurtherUsers(t *testing.T) {
 		wantMode(t, "dst/src/"+name, want)
 	}
 }
+
+func TestAnArchiveCopyTakesItsDestinationFromItsOwnerBeforeItWrites(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can change owners")
+	}
+	t.Chdir(t.TempDir())
+	writeFiles(t, "src/a", "dst/src/a")
+	if err := errors.Join(os.Chown("dst/src", 2002, 0), os.Chown("dst/src/a", 2002, 0)); err != nil {
+		t.Fatal(err)
+	}
+	c, err := New(Options{Archive: true}, []Path{Local("src")}, Local("dst"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = c.Run(t.Context(), Progress{func(string) {}, func(int) {
+		for _, name := range []string{"dst/src", "dst/src/a"} {
+			if fi, err := os.Stat(name); err != nil || statOf(fi).uid != 0 {
+				t.Errorf("%s has new data and its old owner: %v", name, err)
+			}
+		}
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -32,6 +32,9 @@ func (c *Copier) file(src, dst Path, fi fs.FileInfo, l limits, isNew bool) error
 	if err != nil {
 		return errors.Join(err, out.Close())
 	}
+	if !isNew {
+		c.handOver(dst, existing, fi)
+	}
 	if fi.Size() > copyBuffer && existing.Mode().IsRegular() { // a device or pipe needs the zeros
 		err = c.sparse(out, in, fi.Size())
 	} else {

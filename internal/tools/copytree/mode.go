@@ -70,6 +70,14 @@ func unlessRefused(err error) error {
 	return err
 }
 
+// handOver gives an existing destination the owner of its source before it gets the data, which its old owner could read.
+// A file must be empty, because the new owner could read the old data.
+func (c *Copier) handOver(dst Path, existing, source fs.FileInfo) {
+	if uid := statOf(source).uid; c.o.Archive && uid != statOf(existing).uid {
+		_ = dst.tree.Lchown(dst.name, uid, -1) // attributes tries again, and reports a failure
+	}
+}
+
 // closeExisting narrows the mode of an existing destination that will get the attributes of its source, before it gets the data.
 func (c *Copier) closeExisting(dst Path, existing fs.FileInfo, source acl.Permissions) error {
 	if !c.o.Archive || !existing.IsDir() && !existing.Mode().IsRegular() {
