@@ -226,7 +226,7 @@ var indirectPaths = []indirectPath{
 func (w *world) indirectPaths() {
 	users := w.users()
 	live := w.newSite(w.t, users)
-	for _, path := range slices.Concat(indirectPaths, replacements, copies, laterRestrictions) {
+	for _, path := range slices.Concat(indirectPaths, replacements, copies, laterRestrictions, overwrites, transfers) {
 		w.t.Run(path.name, func(t *testing.T) {
 			s := w.newSite(t, users)
 			reads := path.prepare(s)
