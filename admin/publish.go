@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -129,7 +128,7 @@ func (c *Conn) UnpublishImage(ctx context.Context, image, initiator string) erro
 	if err != nil || initiator != "" && p.Initiator != strings.ToLower(initiator) {
 		return err
 	}
-	for first := p.Sealed; p.Version != 0 && bytes.Equal(p.Sealed, first); { // a later publication stays
+	for first := p; p.Version != 0 && p.Is(first); { // a later publication stays
 		if !p.Revoked {
 			p.Revoked = true
 			err = p.Put(ctx, c)

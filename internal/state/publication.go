@@ -1,14 +1,15 @@
 package state
 
 import (
+	"bytes"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"math/big"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -21,8 +22,10 @@ type Publication struct {
 	UUID      string `json:"uuid"` // of the image
 	Initiator string `json:"initiator"`
 	ReadOnly  bool   `json:"read_only,omitempty"`
-	// Sealed is the encrypted CHAP secret. It is random, so it also identifies the publication.
+	// Sealed is the encrypted CHAP secret. It is random, so its hash identifies the publication.
 	Sealed []byte `json:"sealed"`
+	// FirstHash keeps that identity once a rotation has encrypted the secret again.
+	FirstHash []byte `json:"first_hash,omitempty"`
 	// Revoked means that the initiator has lost its access, but may not be fenced yet.
 	Revoked bool `json:"revoked,omitempty"`
 }
@@ -60,7 +63,17 @@ func (p *Publication) Put(ctx context.Context, docs ashlar.DocumentStore) error 
 // initiator's writes. The gateway acquires the lock first, and then checks that p is not revoked.
 func (p *Publication) Lock() string {
 	pool, _, _ := strings.Cut(p.Image, "/")
-	return fmt.Sprintf("%s:iscsi/%.16x", ashlar.ImageVolume(pool), sha256.Sum256(p.Sealed))
+	return fmt.Sprintf("%s:iscsi/%.16x", ashlar.ImageVolume(pool), p.hash())
+}
+
+// Is reports whether two records of an image are of the same publication.
+func (p *Publication) Is(other *Publication) bool { return bytes.Equal(p.hash(), other.hash()) }
+
+func (p *Publication) hash() []byte {
+	if len(p.FirstHash) > 0 {
+		return p.FirstHash
+	}
+	return vault.IdentityOf(p.Sealed)
 }
 
 // Identity returns the key of the logical unit's identifiers. It includes the name, so that a forged

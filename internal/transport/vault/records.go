@@ -2,8 +2,10 @@ package vault
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
+	"slices"
 )
 
 // RecordKind is a kind of configuration record with an encrypted member "sealed".
@@ -20,25 +22,38 @@ type sealedFields struct {
 	Server    string `json:"server"`
 	Endpoint  string `json:"endpoint"`
 	AccessKey string `json:"access_key"`
+	// FirstHash is the result of IdentityOf before the first rotation.
+	FirstHash []byte `json:"first_hash"`
 }
 
 func byRecord(record string, _ *sealedFields) string { return record }
 func byName(_ string, f *sealedFields) string        { return f.Name }
 
-// RecordKinds lists the records that a rotation encrypts again. It omits the CHAP secrets of published
-// images, because their ciphertext identifies the publication. Those last until the image is unpublished.
+// RecordKinds lists all records with an encrypted secret, which a rotation encrypts again.
 var RecordKinds = []RecordKind{
 	{"account/", CHAPAccount, byName},
 	{"alert/receiver/", AlertReceiver, func(_ string, f *sealedFields) string { return f.Server }},
 	{"backup/", BackupStore, func(_ string, f *sealedFields) string { return f.Endpoint + " " + f.AccessKey }},
 	{"export-keytab", Keytab, byRecord},
+	{"image-target/", ImageTarget, byRecord},
 	{"predecessor/", SuccessorKey, byRecord},
 	{"s3key/", S3Key, byName},
 	{"smb/user/", SMBUser, byName},
 }
 
+// IdentifiedByCiphertext reports whether the first ciphertext of a record is its identity. That is the case
+// for published images.
+func (k RecordKind) IdentifiedByCiphertext() bool { return k.label == ImageTarget }
+
+// IdentityOf returns the identity that a ciphertext gives to its record.
+func IdentityOf(sealed []byte) []byte {
+	sum := sha256.Sum256(sealed)
+	return sum[:16]
+}
+
 // Reseal returns the value of a record with its secret encrypted by the current cluster secret. All other
-// bytes stay the same. It returns nil if the record needs no change, or if no secret can decrypt it.
+// bytes stay the same, but a record that its ciphertext identifies gains the member "first_hash".
+// Reseal returns nil if the record needs no change, or if no secret can decrypt it.
 func (k RecordKind) Reseal(secret []byte, record string, value []byte) []byte {
 	var f sealedFields
 	if json.Unmarshal(value, &f) != nil {
@@ -50,5 +65,9 @@ func (k RecordKind) Reseal(secret []byte, record string, value []byte) []byte {
 		return nil
 	}
 	encode := base64.StdEncoding.AppendEncode
+	if k.IdentifiedByCiphertext() && len(f.FirstHash) == 0 {
+		end := bytes.LastIndexByte(value, '}') // the record is an object, because it has a secret
+		value = slices.Concat(value[:end], encode([]byte(`,"first_hash":"`), IdentityOf(f.Sealed)), []byte(`"`), value[end:])
+	}
 	return bytes.ReplaceAll(value, encode(nil, f.Sealed), encode(nil, v.Seal(name, text)))
 }

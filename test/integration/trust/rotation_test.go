@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
@@ -174,17 +175,35 @@ const storedSecrets = `ashlar bucket create photos main:/photos; ashlar key crea
 	echo long-password | ashlar smb user add anna
 	ashlar alert add webhook http://$RECEIVER/token --name hook`
 
+// publish publishes the image vm, or returns its existing login.
+func publish(m *machine) admin.ImageLogin {
+	m.t.Helper()
+	c, err := admin.Connect(filepath.Join(m.dir, "etc/client.toml"))
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	defer c.Close()
+	login, err := c.PublishImage(m.t.Context(), "vm", admin.PublishOptions{Initiator: "iqn.2026-01.com.example:a"})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	return *login
+}
+
 func TestARotationEncryptsTheStoredSecretsAgain(t *testing.T) {
 	t.Parallel()
 	n1 := newMachine(t, "n1")
 	n1.sh(n1.install("--masters n1=" + n1.addr))
 	n1.start()
 	n1.serves()
-	n1.sh("ashlar status --wait --timeout 1m; ashlar volume create main; RECEIVER=" + sockettest.Addr(t) + "; " + storedSecrets)
+	n1.sh("ashlar status --wait --timeout 1m; ashlar volume create main; ashlar image create vm --size 1MiB; RECEIVER=" + sockettest.Addr(t) + "; " + storedSecrets)
 	const export = "ashlar config export --secrets | grep -E '^(secret|secret_key|url|password_hash) '"
-	before := n1.sh(export)
-	n1.sh("ashlar trust rotate >out; for kind in 'S3 keys: app' 'CHAP accounts: in' 'SMB passwords: anna' 'receivers: hook'; do grep \"$kind\" out; done")
+	before, login := n1.sh(export), publish(n1)
+	n1.sh("ashlar trust rotate >out; for kind in 'S3 keys: app' 'CHAP accounts: in' 'SMB passwords: anna' 'receivers: hook' 'volumes: default/vm'; do grep \"$kind\" out; done")
 	n1.sh("ashlar trust secret | cmp - etc/secret")
+	if again := publish(n1); again != login {
+		t.Errorf("the login of a published image has changed from %+v to %+v", login, again)
+	}
 
 	secret, err := config.ReadSecret(filepath.Join(n1.dir, "etc/secret"))
 	if err != nil {

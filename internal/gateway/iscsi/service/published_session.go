@@ -1,7 +1,6 @@
 package service
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -92,7 +91,7 @@ func (x *imageSession) open(ctx context.Context, id scsi.NexusID) (err error) {
 // check reads the record. It fails with errRevoked if the publication has ended.
 func (x *imageSession) check(ctx context.Context) error {
 	now, err := state.FindPublication(ctx, x.s.docs, x.publication.Image)
-	if err == nil && (now.Revoked || !bytes.Equal(now.Sealed, x.publication.Sealed)) {
+	if err == nil && (now.Revoked || !now.Is(x.publication)) {
 		return errRevoked
 	}
 	return err

@@ -41,6 +41,7 @@ func (r *Restore) RepeatRotations(tx key.Tx) (note string, _ error) {
 	case bytes.Equal(current, s.Authority):
 		if finished && s.Phase == wire.RotationClients {
 			s.DiscardOther(tx, r.Now)
+			return "", reseal(tx, s, issuer.Secrets(r.Secret))
 		}
 		return "", nil
 	case other != nil && s.Phase == wire.RotationNodes && bytes.Equal(current, s.Other):
@@ -51,7 +52,7 @@ func (r *Restore) RepeatRotations(tx key.Tx) (note string, _ error) {
 		if s.Switch(tx, r.Now, bridge); finished {
 			s.DiscardOther(tx, r.Now)
 		}
-		return "", reseal(tx, other.Secrets(r.Secret))
+		return "", reseal(tx, s, other.Secrets(r.Secret))
 	}
 	return r.replaceAuthority(tx, s, current)
 }
@@ -93,8 +94,8 @@ func (r *Restore) replaceAuthority(tx key.Tx, s *authority.State, current []byte
 	note = "the metadata is older than the last `ashlar trust rotate`, so the cluster has a new certificate authority; " +
 		"give the output of `ashlar trust authority` to HTTPS clients and NFS clients with TLS, and "
 	if current != nil {
-		return note + "run `ashlar trust rotate` to finish the change", reseal(tx, r.Secret)
+		return note + "run `ashlar trust rotate` to finish the change", reseal(tx, s, r.Secret)
 	}
 	_, err = s.Finish(tx, r.Now)
-	return note + "create all client keys again, except S3 keys", errors.Join(err, reseal(tx, r.Secret))
+	return note + "create all client keys again, except S3 keys", errors.Join(err, reseal(tx, s, r.Secret))
 }

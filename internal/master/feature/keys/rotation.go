@@ -129,7 +129,11 @@ func (f *Manager) forceRotation(ctx context.Context, r *rpc.Request) (wire.Messa
 // endPhase switches to the new CA and secret, or discards the old CA.
 func (f *Manager) endPhase(ctx context.Context, t *trusted, by *rpc.Peer) error {
 	if t.trust.Phase == wire.RotationClients {
-		return f.changePhase(ctx, t, by, f.finish)
+		return f.changePhase(ctx, t, by, func(tx meta.Tx, s *authority.State) ([]wire.Event, error) {
+			events, err := f.finish(tx, s)
+			// A process that had not heard of the switch may have stored a secret since then.
+			return events, errors.Join(err, reseal(tx, s, t.authority.Secrets(f.ring.Secret())))
+		})
 	}
 	bridge, err := t.authority.Bridge(t.other)
 	if err != nil {
@@ -138,7 +142,7 @@ func (f *Manager) endPhase(ctx context.Context, t *trusted, by *rpc.Peer) error 
 	secret := t.other.Secrets(f.ring.Secret())
 	return f.changePhase(ctx, t, by, func(tx meta.Tx, s *authority.State) ([]wire.Event, error) {
 		s.Switch(tx, f.term.ClusterTime(), bridge)
-		return rotationEvent("switched to the new certificate authority and secret"), reseal(tx, secret)
+		return rotationEvent("switched to the new certificate authority and secret"), reseal(tx, s, secret)
 	})
 }
 
@@ -155,9 +159,13 @@ func (f *Manager) finish(tx meta.Tx, s *authority.State) (events []wire.Event, _
 	return append(events, rotationEvent("finished")...), err
 }
 
-// reseal encrypts the stored secrets with the current cluster secret.
-func reseal(tx key.Tx, secret []byte) error {
+// reseal encrypts the stored secrets with the current cluster secret. It leaves published images for the end
+// of the rotation, because clients before 0.16.0 derive the lock of a fence from the ciphertext (I-7).
+func reseal(tx key.Tx, s *authority.State, secret []byte) error {
 	for _, kind := range vault.RecordKinds {
+		if kind.IdentifiedByCiphertext() && s.Phase != wire.RotationNone {
+			continue
+		}
 		err := document.Rewrite(tx, kind.Prefix, func(name string, value []byte) []byte { return kind.Reseal(secret, name, value) })
 		if err != nil {
 			return err
