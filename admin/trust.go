@@ -40,10 +40,11 @@ type Trust struct {
 	// Certificate is the CA certificate in PEM format.
 	Certificate []byte `json:"-"`
 
-	version   uint64
-	authority []byte // DER
-	keys      *wire.Keys
-	status    *ashlar.Status
+	version      uint64
+	authority    []byte // DER
+	secretUnused bool   // see wire.RotationState
+	keys         *wire.Keys
+	status       *ashlar.Status
 }
 
 // Trust returns the state of authentication and encryption.
@@ -61,7 +62,7 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 	if err := c.wire().Call(ctx, &wire.GetRotation{}, &rotation); err != nil {
 		return nil, err
 	}
-	t.Rotating, t.Pending = rotation.Phase != wire.RotationNone, pendingOf(&rotation)
+	t.Rotating, t.Pending, t.secretUnused = rotation.Phase != wire.RotationNone, pendingOf(&rotation), rotation.SecretUnused
 	if t.keys, err = c.listKeys(ctx); err != nil {
 		return nil, err
 	}

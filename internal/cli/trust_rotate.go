@@ -26,7 +26,12 @@ nodes and keys that must lose their access.
 Nodes and running clients get new certificates without an interruption, and
 clients update their key files. The command lists the nodes and keys that are
 absent, and the clients that are older than 0.16.0. The old CA stays valid until
-they have new certificates. With --force, they lose their access instead.
+they have new certificates. With --force, the rotation finishes without them,
+and the command lists those that have lost their access.
+
+If the cluster still accepts its secret, the command lists the users of the
+secret and changes nothing. Give them keys, and run "ashlar trust retire-secret".
+With --force, they lose their access too.
 
 The command also lists the other credentials that an administrator could have
 read or created, and how to replace each.
@@ -55,6 +60,11 @@ func runTrustRotate(ctx context.Context, g *global, a *admin.Conn, force bool) e
 	if r == nil {
 		return err
 	}
+	if !r.Started && !g.json {
+		g.sayf("rotation   not started")
+		printPending(g, r)
+		return err
+	}
 	exposed, listErr := a.ExposedCredentials(ctx)
 	if g.json {
 		return cmp.Or(printJSON(g.Out, struct {
@@ -78,22 +88,7 @@ func printRotation(g *global, r *admin.Rotation) {
 		state = "finished"
 	}
 	g.sayf("rotation   %s\nauthority  SHA-256 %s", state, r.Authority)
-	switch {
-	case len(r.Pending) == 0:
-	case r.Finished:
-		g.sayf("\nCut off. A node needs `ashlar node join`, and a client needs a new key:")
-	default:
-		g.sayf("\nWaiting for:")
-	}
-	for _, p := range r.Pending {
-		who := p.Key
-		if p.Process != "" {
-			who += " (" + ashlar.Printable(p.Process) + ")"
-		}
-		if g.sayf("  %s: %s", who, p.Problem); !r.Finished {
-			g.sayf("    %s", p.Next)
-		}
-	}
+	printPending(g, r)
 	if len(r.StaleSecretFiles) > 0 {
 		g.sayf("\nThese nodes work, but their secret files lack the new secret:")
 	}
@@ -105,6 +100,31 @@ Next:
   Keep the output of ` + "`ashlar trust secret`" + ` outside the cluster. You need it to restore a new metadata backup.
   Give the output of ` + "`ashlar trust authority`" + ` to HTTPS clients and NFS clients with TLS, and remove the old CA there.
   Run your site backups again. A restore of an older one needs new client keys.`)
+}
+
+// printPending lists the nodes and clients that were cut off, and then the others with their next steps.
+func printPending(g *global, r *admin.Rotation) {
+	list := func(heading string, cutOff bool) {
+		for _, p := range r.Pending {
+			if p.CutOff != cutOff {
+				continue
+			}
+			who := p.Key
+			if p.Process != "" {
+				who += " (" + ashlar.Printable(p.Process) + ")"
+			}
+			if g.sayf("%s  %s: %s", heading, who, p.Problem); !cutOff {
+				g.sayf("    %s", p.Next)
+			}
+			heading = ""
+		}
+	}
+	list("\nCut off. A node needs `ashlar node join`, and a client needs a new key:\n", true)
+	if r.Finished {
+		list("\nThese keep a valid key, but can fail when they restart or reconnect:\n", false)
+	} else {
+		list("\nWaiting for:\n", false)
+	}
 }
 
 // namesShown is how many names of one kind of credential the text shows. The JSON output has all.

@@ -192,6 +192,9 @@ type Pending struct {
 	Cause   PendingCause
 	Holder  string // as in Holder.String
 	Process string // "NAME at ADDRESS", if it is connected
+	// Survives says that the end of the rotation would not cut it off, because it has a certificate from
+	// the new CA, or can read one from its file.
+	Survives bool
 }
 
 // RotationState is the progress of a rotation.
@@ -204,6 +207,8 @@ type RotationState struct {
 	Settled bool
 	// StaleSecretFiles has "NODE: ERROR" for each node that cannot update its secret file.
 	StaleSecretFiles []string
+	// SecretUnused says that the secret is retired, or that the leader is about to retire it automatically.
+	SecretUnused bool
 }
 
 // Kind implements Message.
@@ -217,10 +222,12 @@ func (m *RotationState) Fields(c *Codec) {
 		U8(c, &p.Cause)
 		Text(c, &p.Holder, textMax)
 		Text(c, &p.Process, 2*textMax)
+		Bool(c, &p.Survives)
 	})
 	U32(c, &m.Omitted)
 	Bool(c, &m.Settled)
 	List(c, &m.StaleSecretFiles, KeysPageMax, func(c *Codec, s *string) { Text(c, s, textMax+EventTextMax) })
+	Bool(c, &m.SecretUnused)
 }
 
 // ForceRotation ends a phase of the rotation to Newest, although nodes or clients are pending. It does

@@ -155,6 +155,7 @@ func TestOnlyForceCutsOffAbsentNodesAndClients(t *testing.T) {
 	frozen.sh(useFiles)
 	ops.fails("ashlar trust rotate", "frozen: the client cannot write its key file")
 	ops.sh("ashlar trust rotate --force >out; grep -A2 'Cut off' out | grep absent; ! ashlar key list | grep ^absent")
+	ops.sh("grep -A1 'keep a valid key' out | grep frozen") // a running mount would continue
 	absent.fails(useFiles, "`ashlar trust rotate` has replaced")
 
 	ops.sh("ashlar key revoke frozen")
@@ -167,6 +168,28 @@ func TestOnlyForceCutsOffAbsentNodesAndClients(t *testing.T) {
 	n3.start()
 	n3.serves()
 	n3.until("ashlar status --wait --timeout 1m; cmp etc/secret " + n1.dir + "/etc/secret; " + useFiles)
+}
+
+func TestOnlyForceCutsOffTheUsersOfTheSecret(t *testing.T) {
+	t.Parallel()
+	n1, laptop := newMachine(t, "n1"), newMachine(t, "laptop")
+	n1.sh(n1.install("--keep-secret --masters n1=" + n1.addr))
+	n1.start()
+	n1.serves()
+	n1.sh("ashlar status --wait --timeout 1m")
+	laptop.sh("cp -p " + n1.dir + "/etc/client.toml " + n1.dir + "/etc/secret etc")
+	n1.fails("ashlar trust rotate", "secret: any absent client")
+	laptop.sh("ashlar volume list")
+
+	c, err := client.Dial(t.Context(), laptop.dir+"/etc/client.toml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close(t.Context())
+	const connected = "the process authenticates with the cluster secret"
+	n1.fails("ashlar trust rotate", connected)
+	n1.sh("ashlar trust rotate --force >out; grep -A1 'Cut off' out | grep '" + connected + "'")
+	laptop.fails("ashlar volume list", "authentication failed")
 }
 
 // storedSecrets has one of each kind of encrypted record that a command can create without another server.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -29,7 +30,17 @@ func (f *Manager) settled(t *trusted) bool {
 
 // getRotation serves wire.GetRotation.
 func (f *Manager) getRotation(ctx context.Context, _ *rpc.Request) (wire.Message, error) {
-	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) { return f.rotationState(tx, f.trusted.Load()) })
+	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
+		t := f.trusted.Load()
+		s, err := f.rotationState(tx, t)
+		if err != nil {
+			return nil, err
+		}
+		if s.SecretUnused = t.trust.SecretRetired; !s.SecretUnused {
+			s.SecretUnused, err = f.secretIsUnused(tx)
+		}
+		return s, err
+	})
 }
 
 func (f *Manager) rotationState(tx meta.Tx, t *trusted) (*wire.RotationState, error) {
@@ -49,9 +60,12 @@ func (f *Manager) rotationState(tx meta.Tx, t *trusted) (*wire.RotationState, er
 	}
 	if s.Phase == wire.RotationClients {
 		s.Pending = append(s.Pending, f.pendingProcesses(s.Newest)...)
-		if s.Pending, err = appendPendingKeys(tx, s.Pending); err != nil {
+		holders, err := renewals(tx)
+		if err != nil {
 			return nil, err
 		}
+		s.Pending = appendPendingKeys(s.Pending, holders)
+		markSurvivors(s.Pending, holders)
 	}
 	slices.SortFunc(s.Pending, func(a, b wire.Pending) int {
 		return cmp.Or(strings.Compare(a.Holder, b.Holder), strings.Compare(a.Process, b.Process))
@@ -82,28 +96,59 @@ func (f *Manager) pendingProcesses(newest []byte) (pending []wire.Pending) {
 	return pending
 }
 
-// appendPendingKeys appends the client keys that are not renewed, unless a process of theirs is pending.
-func appendPendingKeys(tx meta.Tx, pending []wire.Pending) ([]wire.Pending, error) {
+// renewal is the progress of a node or a client key in a rotation.
+type renewal struct {
+	kind     wire.HolderKind
+	progress authority.Renewal
+}
+
+// renewals returns the progress of each holder with a valid key, by wire.Holder.String. A node has
+// several keys, of which the most advanced counts.
+func renewals(tx meta.Tx) (map[string]renewal, error) {
 	keys, err := authority.Valid(tx)
 	if err != nil {
 		return nil, err
 	}
+	holders := map[string]renewal{}
+	for _, k := range keys {
+		progress, err := authority.RenewalOf(tx, k.Holder.ID)
+		if err != nil {
+			return nil, err
+		}
+		name := k.Holder.String()
+		if other, ok := holders[name]; ok && k.Holder.Kind == wire.HolderNode {
+			progress = max(progress, other.progress)
+		} else if ok { // after a metadata restore, two client keys can have one name, and each must be renewed
+			progress = min(progress, other.progress)
+		}
+		holders[name] = renewal{k.Holder.Kind, progress}
+	}
+	return holders, nil
+}
+
+// appendPendingKeys appends the client keys that are not renewed, unless a process of theirs is pending.
+func appendPendingKeys(pending []wire.Pending, holders map[string]renewal) []wire.Pending {
 	listed := map[string]bool{}
 	for _, p := range pending {
 		listed[p.Holder] = true
 	}
-	for _, k := range keys {
-		if k.Holder.Kind != wire.HolderKey || listed[k.Holder.Name] {
-			continue
-		}
-		switch r, err := authority.RenewalOf(tx, k.Holder.ID); {
-		case err != nil:
-			return nil, err
-		case r == authority.NotRenewed:
-			pending = append(pending, wire.Pending{Cause: wire.PendingAbsent, Holder: k.Holder.Name})
-		case r == authority.Issued:
-			pending = append(pending, wire.Pending{Cause: wire.PendingUnstored, Holder: k.Holder.Name})
+	for _, name := range slices.Sorted(maps.Keys(holders)) {
+		switch h := holders[name]; {
+		case h.kind != wire.HolderKey || listed[name]:
+		case h.progress == authority.NotRenewed:
+			pending = append(pending, wire.Pending{Cause: wire.PendingAbsent, Holder: name})
+		case h.progress == authority.Issued:
+			pending = append(pending, wire.Pending{Cause: wire.PendingUnstored, Holder: name})
 		}
 	}
-	return pending, nil
+	return pending
+}
+
+// markSurvivors sets wire.Pending.Survives. A client before 0.16.0 never reads its key file again, but it
+// reads the file of its machine's node for each connection.
+func markSurvivors(pending []wire.Pending, holders map[string]renewal) {
+	for i, p := range pending {
+		h := holders[p.Holder]
+		pending[i].Survives = h.progress != authority.NotRenewed && (p.Cause != wire.PendingOldRelease || h.kind == wire.HolderNode)
+	}
 }

@@ -124,25 +124,32 @@ func TestALeaderWithoutTheNewSecretStartsTheRotationAgain(t *testing.T) {
 func TestARotationWaitsForEachKeyAndEachProcess(t *testing.T) {
 	inWorld(t, func(w *world) {
 		web, public := w.client("web", false)
-		expect := func(want wire.PendingCause) {
+		expect := func(want wire.PendingCause, survives bool) {
 			t.Helper()
 			w.advance(wire.RotationClients)
-			if got := w.must(w.f.getRotation, n1, nil).(*wire.RotationState).Pending; len(got) != 1 || got[0].Cause != want {
-				t.Fatalf("pending: %+v, want the cause %d", got, want)
+			if got := w.must(w.f.getRotation, n1, nil).(*wire.RotationState).Pending; len(got) != 1 || got[0].Cause != want || got[0].Survives != survives {
+				t.Fatalf("pending: %+v, want the cause %d and survival %v", got, want, survives)
 			}
 		}
 		w.start()
-		expect(wire.PendingAbsent)
+		expect(wire.PendingAbsent, false)
 		u := w.must(w.f.renewCertificate, web, &wire.RenewCertificate{Authority: w.trust().Authority, PublicKey: public}).(*wire.TrustUpdate)
 		if len(u.Secret)+len(u.Trust.GrantKey)+len(u.Trust.OtherGrantKey) > 0 {
 			t.Error("a client has received a secret")
 		}
-		expect(wire.PendingUnstored)
+		expect(wire.PendingUnstored, true)
 		w.must(w.f.syncTrust, web, &wire.SyncTrust{Stored: w.trust().Authority})
 		w.peers = []*rpc.Peer{web}
-		expect(wire.PendingConnection)
+		expect(wire.PendingConnection, true)
 		web.Build = wire.Build{Minor: 15}
-		expect(wire.PendingOldRelease)
+		expect(wire.PendingOldRelease, false)
+
+		// A mount of 0.15.0 on a node continues with that node's new certificate.
+		pair, err := trust.NewKeyPair()
+		w.check(err)
+		w.must(w.f.renewCertificate, n1, &wire.RenewCertificate{Authority: w.trust().Authority, PublicKey: pair.Public})
+		web.Holder.Kind, web.Holder.Name = wire.HolderNode, "n1"
+		expect(wire.PendingOldRelease, true)
 		w.peers = nil
 		w.advance(wire.RotationNone)
 	})
