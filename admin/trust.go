@@ -118,7 +118,7 @@ func (c *Conn) SetDataEncryption(ctx context.Context, on bool) error {
 }
 
 // RetireSecret makes the cluster accept only certificates. This cannot be undone. A new cluster does it
-// automatically.
+// automatically, but only RetireSecret also ends the join tokens from before the cluster had formed.
 //
 // It fails with [ashlar.Busy] if the caller uses the secret, or if the masters would lose their quorum.
 // Unless force is set, it also fails while any node or client still depends on the secret.
@@ -127,7 +127,7 @@ func (c *Conn) RetireSecret(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	if err := t.checkRetire(force); err != nil || t.SecretRetired {
+	if err := t.checkRetire(force); err != nil {
 		return err
 	}
 	return c.wire().Call(ctx, &wire.SetTrust{Version: t.version, Change: wire.RetireSecret}, nil)

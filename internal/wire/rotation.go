@@ -123,6 +123,9 @@ type TrustUpdate struct {
 	Now         int64 // the cluster time, by which certificates are dated
 	Secret      []byte
 	Certificate []byte // only in the answer to RenewCertificate
+	// EarlyTokens says that the join tokens from before the CA existed are valid. It can change while
+	// Trust keeps its version.
+	EarlyTokens bool
 }
 
 // Kind implements Message.
@@ -134,6 +137,7 @@ func (m *TrustUpdate) Fields(c *Codec) {
 	I64(c, &m.Now)
 	Blob(c, &m.Secret, KeyBytesMax)
 	Blob(c, &m.Certificate, CertificateMax)
+	Bool(c, &m.EarlyTokens)
 }
 
 // RenewCertificate asks one of [Trust.Issuers] for a certificate of the sender. A client must send the

@@ -37,7 +37,7 @@ type inviter struct {
 	conn   *admin.Conn
 	report func(context.Context, wire.Event)
 	// refresh fetches the leader's trust settings.
-	refresh func(context.Context) error
+	refresh func(context.Context) (*wire.TrustUpdate, error)
 
 	mu     sync.Mutex
 	tokens map[wire.KeyID]*invitation
@@ -45,25 +45,38 @@ type inviter struct {
 
 type invitation struct {
 	by rpc.Peer
-	// early says that the token was created before the node knew a CA, when the secret was the only credential.
-	early bool
-	used  *wire.Join // for which; inviter.mu
+	// authority is the node's CA when the token was created. It is empty for an early token, which is from
+	// the time when the secret was the only credential.
+	authority []byte
+	used      *wire.Join // for which; inviter.mu
 	// secretOnly says that the node got no certificate. inviter.mu guards it.
 	secretOnly bool
 }
 
-// authorized reports whether the token's creator may still add nodes. The console's connection outlives a
-// rotation. An early token outlives the secret, which a new cluster retires within seconds, but not a rotation.
-func (v *invitation) authorized(t *wire.Trust) bool {
+// authorized reports whether the token's creator may still add nodes. No token outlives its CA, although the
+// console's connection does. An early token outlives the automatic retirement of the secret, which takes
+// only seconds. earlyTokens is as in wire.TrustUpdate.
+func (v *invitation) authorized(t *wire.Trust, earlyTokens bool) bool {
+	admitted := v.by.Local || trust.Admits(t, &v.by.Holder, v.by.Addr) == nil
+	if len(v.authority) > 0 {
+		return admitted && t.Accepts(v.authority)
+	}
 	rotated := t.Phase != wire.RotationNone || len(t.Bridges) > 0
-	return v.by.Local || v.early && !rotated || trust.Admits(t, &v.by.Holder, v.by.Addr) == nil
+	return !rotated && (admitted || earlyTokens)
+}
+
+// leaderView is the result of asking the leader before a join. It is empty on a node without a certificate.
+type leaderView struct {
+	masters     []string
+	earlyTokens bool  // see wire.TrustUpdate
+	noLeader    error // why no leader has responded
 }
 
 // Invite has a node's server answer wire.MakeToken and wire.Join. report tells the event log. The keeper
 // must not be running yet.
 func Invite(s *rpc.Server, node *config.Serve, k *Keeper, conn *admin.Conn, report func(context.Context, wire.Event)) {
 	i := &inviter{node: node, ring: k.conf.Ring, leader: k.conf.Leader, conn: conn, report: report, tokens: map[wire.KeyID]*invitation{}}
-	i.refresh, k.invited = func(ctx context.Context) error { return k.sync(ctx, 0) }, i.uncertified
+	i.refresh, k.invited = func(ctx context.Context) (*wire.TrustUpdate, error) { return k.sync(ctx, 0) }, i.uncertified
 	s.Handle((*wire.MakeToken)(nil).Kind(), i.makeToken)
 	s.Handle((*wire.Join)(nil).Kind(), i.join)
 }
@@ -93,7 +106,7 @@ func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, 
 	t := &wire.Token{Addr: i.node.Advertise}
 	_, _ = rand.Read(t.Secret[:]) // never fails
 	id, end := i.ring.Invite(t)
-	i.tokens[id] = &invitation{by: *r.Peer, early: len(i.ring.Trust().Authority) == 0}
+	i.tokens[id] = &invitation{by: *r.Peer, authority: i.ring.Trust().Authority}
 	time.AfterFunc(valid, func() {
 		end()
 		i.mu.Lock()
@@ -126,19 +139,19 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 	// A node without a certificate was asked for the token by somebody with the secret, and
 	// passes on no more than that. Any other may not have heard yet that they were shut out.
 	own := i.ring.Credential()
-	var noLeader error
+	var view leaderView
 	if own != nil {
-		if masters, err := i.catchUp(ctx); err == nil {
-			out.Masters = masters
-		} else if noLeader = err; !ashlar.KindOf(err).Retryable() {
-			return nil, err
+		if view = i.catchUp(ctx); view.noLeader == nil {
+			out.Masters = view.masters
+		} else if !ashlar.KindOf(view.noLeader).Retryable() {
+			return nil, view.noLeader
 		}
 	}
 	v, err := i.take(&r.Peer.Holder, m, own != nil)
 	if err != nil {
 		return nil, err
 	}
-	if err := i.admit(ctx, v, m, out, noLeader); err != nil || len(m.PublicKey) == 0 {
+	if err := i.admit(ctx, v, m, out, &view); err != nil || len(m.PublicKey) == 0 {
 		i.giveBack(v, m)
 		return out, err
 	}
@@ -157,10 +170,10 @@ func (i *inviter) giveBack(v *invitation, m *wire.Join) {
 }
 
 // admit checks the creator of a token, and adds a certificate to out if the request has a key.
-func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *wire.Joined, noLeader error) (err error) {
-	own := i.ring.Credential()
+func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *wire.Joined, view *leaderView) (err error) {
+	own, noLeader := i.ring.Credential(), view.noLeader
 	switch {
-	case !v.authorized(i.ring.Trust()):
+	case !v.authorized(i.ring.Trust(), view.earlyTokens):
 		return ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Holder))
 	// Without a leader, this node may have missed a revocation. So it trusts only its own administrator.
 	case noLeader != nil && (own.Provisional() || v.by.Holder.ID != own.Holder.ID || v.by.Holder.Name != own.Holder.Name):
@@ -189,17 +202,18 @@ func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *w
 	return nil
 }
 
-// catchUp has the ring know what the leader knows, and returns the masters of now.
-func (i *inviter) catchUp(ctx context.Context) (masters []string, err error) {
+// catchUp updates the ring from the leader.
+func (i *inviter) catchUp(ctx context.Context) leaderView {
 	ctx, cancel := context.WithTimeout(ctx, electionWait)
 	defer cancel()
-	if err := i.refresh(ctx); err != nil {
-		return nil, err
+	u, err := i.refresh(ctx)
+	if err != nil {
+		return leaderView{noLeader: err}
 	}
 	var found wire.FindLeaderReply
-	err = i.leader.Call(ctx, &wire.FindLeader{}, &found)
+	view := leaderView{earlyTokens: u.EarlyTokens, noLeader: i.leader.Call(ctx, &wire.FindLeader{}, &found)}
 	for _, m := range found.Masters {
-		masters = append(masters, m.Name+"="+m.Addr)
+		view.masters = append(view.masters, m.Name+"="+m.Addr)
 	}
-	return masters, err
+	return view
 }

@@ -119,14 +119,14 @@ func (k *Keeper) watch(ctx context.Context) error {
 	if last := k.heard.Load(); last != nil {
 		version = last.Trust.Version
 	}
-	if err := k.sync(ctx, version); ctx.Err() == nil {
+	if _, err := k.sync(ctx, version); ctx.Err() == nil {
 		return err
 	}
 	return nil // Run sends the newer report
 }
 
 // sync applies the leader's trust settings, as soon as they have another version.
-func (k *Keeper) sync(ctx context.Context, version uint64) error {
+func (k *Keeper) sync(ctx context.Context, version uint64) (*wire.TrustUpdate, error) {
 	k.mu.Lock()
 	q := k.report
 	k.mu.Unlock()
@@ -135,12 +135,12 @@ func (k *Keeper) sync(ctx context.Context, version uint64) error {
 	}
 	u := new(wire.TrustUpdate)
 	if err := k.conf.Leader.Call(ctx, &q, u); err != nil {
-		return err
+		return nil, err
 	}
 	k.conf.Ring.Update(&u.Trust, u.Secret)
 	k.heard.Store(u)
 	k.Look()
-	return nil
+	return u, nil
 }
 
 // renew gets the certificates that are needed, and writes what has changed.

@@ -77,3 +77,18 @@ func TestStatusReportsASecretThatAClientKeepsInUse(t *testing.T) {
 	a.Healthy()
 	laptop.fails(useFiles, "secret was retired")
 }
+
+func TestRetiringTheSecretByHandEndsTheEarlyTokens(t *testing.T) {
+	t.Parallel()
+	n1, n2, n3, n4 := newMachine(t, "n1"), newMachine(t, "n2"), newMachine(t, "n3"), newMachine(t, "n4")
+	n1.sh(n1.install("--masters n1=" + n1.addr + ",n2=" + n2.addr + ",n3=" + n3.addr))
+	n1.start()
+	forN2, forN3, spare := n1.sh("ashlar node token"), n1.sh("ashlar node token"), n1.sh("ashlar node token")
+	for m, token := range map[*machine]string{n2: forN2, n3: forN3} {
+		m.sh(m.install("--join " + token))
+		m.start()
+	}
+	n1.until("ashlar trust status | grep 'secret *retired'")
+	n1.sh("ashlar trust retire-secret")
+	n4.fails(n4.install("--join "+spare), "no longer authorized")
+}

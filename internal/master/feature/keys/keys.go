@@ -271,6 +271,9 @@ var trustEvents = map[wire.TrustChange]*wire.Event{
 func (f *Manager) setTrust(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.SetTrust)
 	return nil, f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
+		if m.Change == wire.RetireSecret { // even after the automatic retirement, this ends the early join tokens
+			tx.Delete(key.RetireSecret())
+		}
 		if changed, err := authority.Set(tx, f.term.ClusterTime(), m); !changed {
 			return nil, err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -94,6 +95,10 @@ func (f *Manager) updateFor(ctx context.Context, p *rpc.Peer) (*wire.TrustUpdate
 		u.Trust.Revoked, u.Trust.GrantKey, u.Trust.OtherGrantKey, u.Trust.Bridges = t.revokedNodes, nil, nil, nil
 	}
 	if err := f.checkPeer(p); err != nil { // it may have been revoked while it waited
+		return nil, err
+	}
+	var err error
+	if u.EarlyTokens, err = leader.Exists(f.l, key.RetireSecret()); err != nil {
 		return nil, err
 	}
 	return u, f.l.Confirm(ctx)
