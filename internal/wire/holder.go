@@ -80,6 +80,9 @@ type Holder struct {
 	Rights
 	// Authority is the certificate of the CA that has verified the holder. It is not coded.
 	Authority []byte
+	// Provisional is the ID of a node's own key if another node has vouched for it. ID is then the
+	// voucher's. It is not coded.
+	Provisional KeyID
 }
 
 // Administers tells whether the holder may do everything.

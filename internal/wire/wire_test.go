@@ -30,8 +30,9 @@ func fill(v reflect.Value, n *uint64, depth int) {
 		for i := range v.NumField() {
 			fill(v.Field(i), n, depth)
 		}
-		if v.Type() == reflect.TypeFor[Holder]() { // it is not sent
+		if v.Type() == reflect.TypeFor[Holder]() { // these are not sent
 			v.FieldByName("Authority").SetZero()
+			v.FieldByName("Provisional").SetZero()
 		}
 	case reflect.Slice:
 		if depth > 3 {

@@ -183,12 +183,13 @@ func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *w
 		return i.checkName(ctx, m.Name)
 	case own == nil:
 		return nil
-	case noLeader != nil:
-		out.Certified.Trust = *i.ring.Trust()
-		out.Certified.Certificate, out.Voucher, err = own.Vouch(m.Name, m.PublicKey)
-		return err
 	}
 	if err := i.checkName(ctx, m.Name); err != nil { // the new certificate revokes the earlier ones
+		return err
+	}
+	if noLeader != nil {
+		out.Certified.Trust = *i.ring.Trust()
+		out.Certified.Certificate, out.Voucher, err = own.Vouch(m.Name, m.PublicKey)
 		return err
 	}
 	q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Holder.String()}

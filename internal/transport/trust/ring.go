@@ -228,6 +228,9 @@ func (r *Ring) Admits(h *wire.Holder, addr string) error { return Admits(r.Trust
 // Admits is Ring.Admits of a ring that knows t.
 func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 	_, revoked := slices.BinarySearch(t.Revoked, h.ID)
+	if h.Provisional != 0 && !revoked {
+		_, revoked = slices.BinarySearch(t.Revoked, h.Provisional)
+	}
 	switch {
 	case h.Kind == wire.HolderSecret && t.SecretRetired:
 		return refused("the cluster secret was retired; a client needs a key from `ashlar key create`, and a node needs `ashlar node join` with a token from `ashlar node token`")

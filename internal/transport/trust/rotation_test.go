@@ -107,6 +107,9 @@ func TestAProvisionalCertificateIsAsValidAsItsVoucher(t *testing.T) {
 	if err := errors.Join(err, n3.Admits(&h, "")); err != nil || h.String() != "node:n2" {
 		t.Fatalf("got %v, %v", h, err)
 	}
+	if trust.Admits(&wire.Trust{Revoked: []wire.KeyID{trust.IDOf(n2.Key.Public)}}, &h, "") == nil {
+		t.Error("it is valid after the revocation of its own key")
+	}
 	if c.Revoke(n1); n3.Admits(&h, "") == nil {
 		t.Error("it is valid after the revocation of its voucher")
 	}

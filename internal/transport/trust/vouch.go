@@ -11,7 +11,8 @@ import (
 
 // Only a leader can use the CA. Without a leader, a node admits another node by signing a provisional
 // certificate with its own key. The new node acts under the voucher's key ID until a leader certifies it,
-// so revoking the voucher revokes both.
+// so revoking the voucher revokes both. The leader certifies the same key, so revoking the new node also ends
+// its provisional certificate.
 
 // Vouch returns a provisional certificate for a node, and the voucher's own certificate. Both are DER.
 func (c *Credential) Vouch(name string, publicKey []byte) (certificate, voucher []byte, err error) {
@@ -45,6 +46,6 @@ func vouchedHolder(leaf, voucher, authority *x509.Certificate) (wire.Holder, err
 		return wire.Holder{}, refused("the provisional certificate was not signed by node %s", by.Name)
 	}
 	h, err := decodeHolder(leaf, wire.HolderNode)
-	by.Name = h.Name
+	by.Name, by.Provisional = h.Name, IDOf(leaf.RawSubjectPublicKeyInfo)
 	return by, err
 }

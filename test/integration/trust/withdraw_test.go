@@ -41,6 +41,7 @@ func TestAMachineIsReinstalledWithoutALeader(t *testing.T) {
 	n1, n2, n3 := found(t)
 	ops := n1.keyFor("ops", "--admin")
 	n1.until("ashlar trust status | grep 'secret *retired'")
+	oldDisk := copyOf(n2)
 	for _, m := range []*machine{n2, n3} {
 		m.stop(syscall.SIGKILL)
 		m.sh("rm -r data etc/*")
@@ -48,12 +49,17 @@ func TestAMachineIsReinstalledWithoutALeader(t *testing.T) {
 	n2.fails("mkdir kept; cp -p "+n1.dir+"/etc/client.toml "+n1.dir+"/etc/secret kept; "+n2.install("--join kept/client.toml"), "this works without a leader")
 	n1.until("! ashlar volume list")
 	n2.fails(n2.install("--join "+ops.sh("ashlar node token")), "create the token as root on a node")
+	n1.fails("ashlar node token | ashlar node join --config etc/ashlar.toml -", "a node with this name is running")
 	n2.sh(n2.install("--join " + n1.sh("ashlar node token")))
+	provisional := copyOf(n2)
 	n2.start()
 	n1.until("ashlar node force-quorum n1 >out || true; grep 'masters to remove' out; ! grep -w silent.*n2 out")
 	n1.sh("ashlar node force-quorum n1 --accept-data-loss")
 	n2.serves()
 	n2.until("! grep VOUCHER data/trust; ashlar trust status | grep 'secret *retired'; " + useFiles)
+	oldDisk.fails(useFiles, "certificate of node n2 was revoked")
+	n1.sh("ashlar key revoke node:n2 --force")
+	provisional.fails("ashlar volume list", "certificate of node n2 was revoked")
 }
 
 func TestStatusReportsASecretThatAClientKeepsInUse(t *testing.T) {

@@ -221,6 +221,33 @@ func TestALateReportAndARemovedNodeDoNotKeepTheSecret(t *testing.T) {
 	})
 }
 
+func TestAJoinWithoutALeaderRevokesOnlyTheEarlierCertificate(t *testing.T) {
+	inWorld(t, func(w *world) {
+		newKey := func() []byte {
+			pair, err := trust.NewKeyPair()
+			w.check(err)
+			return pair.Public
+		}
+		voucher, earlier, provisional, second := newKey(), newKey(), newKey(), newKey()
+		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n1"}, PublicKey: voucher})
+		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n2"}, PublicKey: earlier})
+		n2 := &rpc.Peer{Role: wire.RoleNode, Name: "n2", Holder: wire.Holder{
+			Kind: wire.HolderNode, Name: "n2", ID: trust.IDOf(voucher), Provisional: trust.IDOf(provisional), Authority: w.trust().Authority,
+		}}
+		w.start()
+		w.advance(wire.RotationClients)
+		w.must(w.f.renewCertificate, n2, &wire.RenewCertificate{Authority: w.trust().Authority, PublicKey: second})
+		w.must(w.f.renewCertificate, n2, &wire.RenewCertificate{Authority: w.trust().Other, PublicKey: provisional})
+		if got, want := w.trust().Revoked, []wire.KeyID{trust.IDOf(earlier)}; !slices.Equal(got, want) {
+			t.Errorf("revoked: %v, want %v", got, want)
+		}
+		k, err := leader.Query(w, func(tx meta.Tx) (*wire.Key, error) { return authority.Find(tx, trust.IDOf(provisional)) })
+		if w.check(err); k.By != "node:n1" {
+			t.Errorf("the key's creator is %s, want its voucher", k.By)
+		}
+	})
+}
+
 // backup returns a copy of the metadata of the CA.
 func (w *world) backup() *metatest.Mem {
 	copied := new(metatest.Mem)

@@ -122,6 +122,9 @@ func (f *Manager) renewCertificate(ctx context.Context, r *rpc.Request) (wire.Me
 	if err := f.ensureAuthority(ctx); err != nil {
 		return nil, err
 	}
+	if err := f.completeJoin(ctx, r); err != nil {
+		return nil, err
+	}
 	t := f.trusted.Load()
 	i := slices.IndexFunc(t.issuers(), func(a *trust.Authority) bool { return bytes.Equal(a.Certificate(), m.Authority) })
 	if i < 0 || i > 0 && p.Role != wire.RoleNode {
@@ -136,6 +139,38 @@ func (f *Manager) renewCertificate(ctx context.Context, r *rpc.Request) (wire.Me
 		u.Certificate = certificate
 	}
 	return u, err
+}
+
+// completeJoin records the key of a node that has joined without a leader. It precedes the node's first
+// certificate, which during a rotation may be for another key.
+func (f *Manager) completeJoin(ctx context.Context, r *rpc.Request) error {
+	h := &r.Peer.Holder
+	if h.Provisional == 0 {
+		return nil
+	}
+	return f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
+		k := &wire.Key{Holder: wire.Holder{Kind: wire.HolderNode, ID: h.Provisional, Name: h.Name}, Created: f.term.ClusterTime(), By: h.String()}
+		if voucher, err := authority.Find(tx, h.ID); err != nil {
+			return nil, err
+		} else if voucher != nil { // so the revocation of the voucher lists this node
+			k.By = voucher.Holder.String()
+		}
+		if added, err := authority.Add(tx, k); !added {
+			return nil, err
+		}
+		return takeName(tx, k)
+	})
+}
+
+// takeName lets the new key of a joining machine replace the node of that name, so the old system disk loses its access.
+func takeName(tx meta.Tx, k *wire.Key) (*wire.Event, error) {
+	switch n, err := authority.RevokeEarlier(tx, k.Created, &k.Holder); {
+	case err != nil:
+		return nil, err
+	case n > 0:
+		return keyEvent(&k.Holder, "created, and its earlier certificate revoked"), nil
+	}
+	return keyEvent(&k.Holder, "created"), nil
 }
 
 var errAuthorityChanged = ashlar.E("issue certificate", ashlar.Conflict, "", errors.New("the certificate authority was replaced at the same time; try again"))
@@ -163,13 +198,8 @@ func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority
 		if !added || err != nil {
 			return nil, err
 		}
-		// A machine that joins under a known name takes that node's place, so the old system disk loses its access.
 		if _, joins := r.Msg.(*wire.Certify); joins && k.Holder.Kind == wire.HolderNode {
-			if n, err := authority.RevokeEarlier(tx, wall, &k.Holder); err != nil {
-				return nil, err
-			} else if n > 0 {
-				return keyEvent(&k.Holder, "created, and its earlier certificate revoked"), nil
-			}
+			return takeName(tx, &k)
 		}
 		return keyEvent(&k.Holder, "created"), nil
 	})
