@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"time"
@@ -105,7 +106,9 @@ To add a new machine, use "ashlar install --join TOKEN" instead.
 			if guest.Cluster != s.Cluster {
 				return usagef("the token is for cluster %v, but %s belongs to cluster %v", guest.Cluster, file, s.Cluster)
 			}
-			if _, err := guest.Join(c.Context(), s.Name, config.TrustFile(s.Data)); err != nil {
+			if _, err := guest.Join(c.Context(), s.Name, config.TrustFile(s.Data)); errors.Is(err, ashlar.Exist) {
+				return hintf(err, "stop node %s, and run this command again with the same token; if this is another machine, give it another name in %s", s.Name, file)
+			} else if err != nil {
 				return anotherToken(err)
 			}
 			if g.json {
