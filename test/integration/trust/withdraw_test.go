@@ -20,7 +20,8 @@ func TestARemovedNodeKeepsNoAccess(t *testing.T) {
 	n4.serves()
 	n1.until("ashlar node drain n4 --wait")
 	n4.stop(syscall.SIGTERM)
-	n4.until("ashlar node remove n4 | grep 'revoked the certificate of n4'")
+	n4.until("ashlar node remove n4 >out")
+	n4.sh("grep 'revoked the certificate of n4' out; grep 'cannot list the keys that were created on n4' out")
 	n4.fails(useFiles, "certificate of node n4 was revoked")
 	n4.fails("rm -r data; "+useFiles, "secret was retired")
 
