@@ -83,7 +83,7 @@ func runKeyList(ctx context.Context, g *global, a *admin.Conn, all bool) error {
 		if k.Revoked.IsZero() {
 			entries = append(entries, keyEntry{Key: k, rights: keyRights(&k)})
 		} else if all {
-			entries = append(entries, keyEntry{Key: k, rights: "nothing: revoked " + k.Revoked.Format(time.DateTime)})
+			entries = append(entries, keyEntry{Key: k, rights: endOfKey(&k)})
 		}
 	}
 	s3Keys, err := listS3Keys(ctx, a, all)
@@ -196,4 +196,12 @@ func (g *global) completeKeys(c *cobra.Command, _ []string, _ string) (names []s
 		return err
 	})
 	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
+}
+
+// endOfKey says why and since when a revoked client key has no rights.
+func endOfKey(k *admin.Key) string {
+	if !k.Expires.IsZero() && !k.Revoked.Before(k.Expires) {
+		return "nothing: expired " + k.Expires.Format(time.DateTime)
+	}
+	return "nothing: revoked " + k.Revoked.Format(time.DateTime)
 }

@@ -133,3 +133,11 @@ func (l *lead) revoked(s *clientSession) bool {
 	_, found := slices.BinarySearch(l.m.cfg.Ring.Trust().Revoked, s.key)
 	return found && s.key != 0
 }
+
+// whyRevoked returns the cause of the end of a session whose key is revoked.
+func (l *lead) whyRevoked(s *clientSession) string {
+	if slices.Contains(l.m.cfg.Ring.Trust().Expired, s.key) {
+		return "its key has expired"
+	}
+	return "its key was revoked"
+}

@@ -356,7 +356,7 @@ func (l *lead) loseSilent() {
 		if s.losing && s.fence == 0 {
 			lost, causes[id] = append(lost, id), l.whyLost(s.process, s.renewed)
 			if l.revoked(s) {
-				causes[id] = "its key was revoked"
+				causes[id] = l.whyRevoked(s)
 			}
 		}
 	}

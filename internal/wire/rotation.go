@@ -63,10 +63,11 @@ func (r *Rotation) Fields(c *Codec) {
 	List(c, &r.Bridges, BridgesMax, func(c *Codec, b *[]byte) { Blob(c, b, CertificateMax) })
 }
 
-// AllFields is Fields followed by the rotation.
+// AllFields is Fields followed by the rotation and the expired keys.
 func (m *Trust) AllFields(c *Codec) {
 	m.Fields(c)
 	m.Rotation.Fields(c)
+	U64s(c, &m.Expired, KeysMax)
 }
 
 // Accepts reports whether the certificates of a CA are valid.

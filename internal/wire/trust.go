@@ -62,7 +62,9 @@ type Trust struct {
 	SecretRetired bool    // the secret lets nobody in
 	EncryptData   bool
 	GrantKey      []byte // signs what confines keys; only those who administer learn it
-	Rotation             // coded by AllFields, but not by Fields
+	// Expired has those of Revoked that have expired, in order. Only AllFields codes it, and no file has it.
+	Expired  []KeyID
+	Rotation // coded by AllFields, but not by Fields
 }
 
 // Kind implements Message.

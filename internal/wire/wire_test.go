@@ -69,11 +69,13 @@ func normal(m Message) {
 	case *Operation:
 		m.SplitsJournals, m.OldImageWriter, m.OldSnapshotReader, m.OldCloser, m.Client = false, false, false, false, 0
 	case *Trust:
-		m.Rotation = Rotation{}
+		m.Rotation, m.Expired = Rotation{}, nil
+	case *Joined:
+		m.Certified.Trust.Expired = nil
 	case *TrustNow:
-		m.Trust.Rotation = Rotation{}
+		m.Trust.Rotation, m.Trust.Expired = Rotation{}, nil
 	case *Certified:
-		m.Trust.Rotation = Rotation{}
+		m.Trust.Rotation, m.Trust.Expired = Rotation{}, nil
 	case *Write:
 		m.Data = nil
 	case *Forward:

@@ -152,7 +152,8 @@ func (r *Ring) Update(t *wire.Trust, secret []byte) {
 		if len(secret) > 0 {
 			c.setSecret(vault.Parse(secret).With(vault.Parse(c.secret).All...).Text())
 		}
-		if t.Version > c.trust.Version || reset {
+		// Settings from a file lack the expired keys.
+		if t.Version > c.trust.Version || reset || len(t.Expired) > len(c.trust.Expired) {
 			c.trust = t
 		}
 		c.informed = c.informed || t.Version != 0
@@ -236,6 +237,8 @@ func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 		return refused("the cluster secret was retired; a client needs a key from `ashlar key create`, and a node needs `ashlar node join` with a token from `ashlar node token`")
 	case revoked && h.Kind == wire.HolderNode:
 		return refused("the certificate of node %s was revoked; run `ashlar node join TOKEN` on that node to get a new one", h.Name)
+	case revoked && slices.Contains(t.Expired, h.ID):
+		return refused("key %s has expired; ask an administrator for a new key from `ashlar key create`", h.Name)
 	case revoked:
 		return refused("key %s was revoked", h.Name)
 	case h.Authority != nil && len(t.Authority) > 0 && !t.Accepts(h.Authority):

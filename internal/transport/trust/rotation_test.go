@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -120,5 +121,15 @@ func TestAProvisionalCertificateIsAsValidAsItsVoucher(t *testing.T) {
 	web.Holder.Kind = wire.HolderNode // as a modified client could
 	if _, err := vouched(&web, "n4"); err == nil {
 		t.Error("a client key has vouched")
+	}
+}
+
+func TestARestartedNodeLearnsWhichKeysHaveExpired(t *testing.T) {
+	web := wire.Holder{Kind: wire.HolderKey, ID: 7, Name: "web"}
+	r := trust.NewRing(secret, nil)
+	r.Restore(&trust.Stored{Trust: &wire.Trust{Version: 2, Revoked: []wire.KeyID{web.ID}}})
+	r.SetTrust(&wire.Trust{Version: 2, Revoked: []wire.KeyID{web.ID}, Expired: []wire.KeyID{web.ID}})
+	if err := r.Admits(&web, ""); !errors.Is(err, ashlar.Auth) || !strings.Contains(err.Error(), "key web has expired") {
+		t.Errorf("got %v", err)
 	}
 }

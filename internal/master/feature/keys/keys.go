@@ -115,6 +115,9 @@ func (f *Manager) Load(tx meta.Tx) error {
 	if t.revokedNodes, err = old.nodesAmong(tx, s.Revoked); err != nil {
 		return err
 	}
+	if t.trust.Expired, err = old.expiredAmong(tx, s.Revoked); err != nil {
+		return err
+	}
 	if s.Version != 0 {
 		if err := t.open(s, f.ring.Secret()); err != nil {
 			return err
@@ -159,6 +162,22 @@ func (t *trusted) nodesAmong(tx meta.Tx, revoked []wire.KeyID) (nodes []wire.Key
 		}
 	}
 	return nodes, nil
+}
+
+// expiredAmong returns the revoked keys that had reached their expiry. It reads only the records that t does not cover.
+func (t *trusted) expiredAmong(tx meta.Tx, revoked []wire.KeyID) (expired []wire.KeyID, err error) {
+	for _, id := range revoked {
+		_, isExpired := slices.BinarySearch(t.trust.Expired, id)
+		if _, known := slices.BinarySearch(t.trust.Revoked, id); !known {
+			if isExpired, err = authority.EndedByExpiry(tx, id); err != nil {
+				return nil, err
+			}
+		}
+		if isExpired {
+			expired = append(expired, id)
+		}
+	}
+	return expired, nil
 }
 
 // ensureAuthority creates the CA if the cluster has none.

@@ -93,6 +93,7 @@ func (f *Manager) updateFor(ctx context.Context, p *rpc.Peer) (*wire.TrustUpdate
 		u.Secret = t.authority.Secrets(f.ring.Secret())
 	} else {
 		u.Trust.Revoked, u.Trust.GrantKey, u.Trust.OtherGrantKey, u.Trust.Bridges = t.revokedNodes, nil, nil, nil
+		u.Trust.Expired = nil
 	}
 	if err := f.checkPeer(p); err != nil { // it may have been revoked while it waited
 		return nil, err

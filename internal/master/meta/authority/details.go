@@ -24,6 +24,16 @@ func Details(tx key.Tx, ref wire.KeyRef) (wire.KeyDetails, error) {
 	return r.KeyDetails, err
 }
 
+// EndedByExpiry reports whether a key had expired when it was revoked.
+func EndedByExpiry(tx key.Tx, id wire.KeyID) (bool, error) {
+	d, err := Details(tx, id.Ref())
+	if err != nil || d.Expires == 0 {
+		return false, err
+	}
+	k, err := Find(tx, id)
+	return k != nil && k.Revoked >= d.Expires, err
+}
+
 // SetDetails evaluates wire.SetKeyDetails. It returns the key's holder, or nil if nothing has changed or the key is unknown.
 func SetDetails(tx key.Tx, now int64, m *wire.SetKeyDetails) (*wire.Holder, error) {
 	var k record
