@@ -30,6 +30,8 @@ type File struct {
 	items  map[string][]rawItem // by kind
 
 	secretClients []string // see secretClientComment
+	// oldExport says that a release before 0.16.0 has exported the file.
+	oldExport bool
 }
 
 // MarshalJSON returns the contents of the file as JSON.

@@ -343,7 +343,10 @@ func checkS3Key(ctx context.Context, r *review, want, have *s3Key) (err error) {
 	if err := want.CheckCredentials(want.SecretKey); err != nil {
 		return err
 	}
-	return r.claimKey(ctx, want)
+	if err := r.claimKey(ctx, want); err != nil {
+		return err
+	}
+	return r.confirmOldS3Key()
 }
 
 // claimKey fails if another key has the name or the access key of a new S3 key.

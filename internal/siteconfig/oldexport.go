@@ -14,6 +14,7 @@ func (f *File) convertOldExport(text []byte) {
 	if !bytes.Contains(text, []byte(exportHeading)) || bytes.Contains(text, []byte(keysHeading)) {
 		return
 	}
+	f.oldExport = true
 	for _, raw := range f.items[trustKind.name] {
 		if raw["encrypt_data"] == false {
 			delete(raw, "encrypt_data")
@@ -29,4 +30,13 @@ func (f *File) convertOldExport(text []byte) {
 			raw["data_only"] = false
 		}
 	}
+}
+
+// confirmOldS3Key guards the creation of an S3 key from an export before 0.16.0. Those releases kept no record
+// of a revocation, so the cluster cannot tell a revoked key from a missing one. A restore expects every key to be missing.
+func (r *review) confirmOldS3Key() error {
+	if !r.oldExport || r.options.Restoring {
+		return nil
+	}
+	return r.risky("the key may have been revoked before the upgrade to 0.16.0, and would be valid again")
 }

@@ -20,9 +20,10 @@ const changeTimeout = 2 * time.Minute
 
 // planner collects the changes for a file, and knows the cluster as the valid ones would leave it.
 type planner struct {
-	options Options
-	extras  bool // also list the items that the file lacks
-	live    *cluster
+	options   Options
+	extras    bool // also list the items that the file lacks
+	oldExport bool // see File
+	live      *cluster
 	// rehearsal is the cluster with an overlay in place of its configuration records.
 	rehearsal *cluster
 	changes   []Change
@@ -55,7 +56,7 @@ func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool
 		live.fileBuckets[b.Name] = true
 	}
 	p := &planner{
-		options: o, extras: extras, live: live, changes: []Change{},
+		options: o, extras: extras, oldExport: f.oldExport, live: live, changes: []Change{},
 		created: map[[2]string]bool{}, images: map[string]*client.ImageInfo{}, imagePools: map[string]bool{},
 		disks: slices.Clone(live.status.Disks), pools: map[string]*pool{}, inodes: newInodePlan(),
 	}
