@@ -221,6 +221,17 @@ func TestALateReportAndARemovedNodeDoNotKeepTheSecret(t *testing.T) {
 	})
 }
 
+func TestALateReportDoesNotDelayARotation(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.start()
+		w.must(w.f.syncTrust, n1, &wire.SyncTrust{Stored: w.trust().Newest()})
+		w.must(w.f.syncTrust, n1, &wire.SyncTrust{Stored: w.trust().Authority})
+		if pending := w.must(w.f.getRotation, n1, nil).(*wire.RotationState).Pending; len(pending) > 0 {
+			t.Errorf("pending: %+v", pending)
+		}
+	})
+}
+
 func TestAJoinWithoutALeaderRevokesOnlyTheEarlierCertificate(t *testing.T) {
 	inWorld(t, func(w *world) {
 		newKey := func() []byte {

@@ -31,12 +31,14 @@ type report struct {
 	process ashlar.Incarnation
 }
 
-// set ignores a report without a certificate that its process has already replaced. A node abandons such a
-// request when it has stored its certificate, and the next one may overtake it.
-func (r *reports) set(p *rpc.Peer, m *wire.SyncTrust) {
+// set ignores a report that its process has already replaced. A node abandons its request when it has stored
+// a certificate from the newest CA, and the next request may overtake the abandoned one.
+func (r *reports) set(p *rpc.Peer, m *wire.SyncTrust, newest []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if old := r.byNode[p.Name]; len(m.Stored) > 0 || len(old.Stored) == 0 || old.process != p.Incarnation {
+	old := r.byNode[p.Name]
+	late := len(old.Stored) > 0 && len(m.Stored) == 0 || bytes.Equal(old.Stored, newest) && !bytes.Equal(m.Stored, newest)
+	if !late || old.process != p.Incarnation {
 		r.byNode[p.Name] = report{*m, p.Incarnation}
 	}
 }
@@ -68,11 +70,11 @@ func (f *Manager) noteReport(ctx context.Context, p *rpc.Peer, m *wire.SyncTrust
 	if err := f.checkPeer(p); err != nil {
 		return err
 	}
+	t := &f.trusted.Load().trust
 	if p.Role == wire.RoleNode {
-		f.reports.set(p, m)
+		f.reports.set(p, m, t.Newest())
 		f.progress.Notify()
 	}
-	t := &f.trusted.Load().trust
 	if p.Holder.Kind != wire.HolderKey || t.Phase != wire.RotationClients || !bytes.Equal(m.Stored, t.Authority) {
 		return nil
 	}
