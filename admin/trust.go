@@ -40,10 +40,11 @@ type Trust struct {
 	// Certificate is the CA certificate in PEM format.
 	Certificate []byte `json:"-"`
 
-	version   uint64
-	authority []byte // DER
-	keys      *wire.Keys
-	status    *ashlar.Status
+	version      uint64
+	authority    []byte // DER
+	secretUnused bool   // see wire.RotationState
+	keys         *wire.Keys
+	status       *ashlar.Status
 }
 
 // Trust returns the state of authentication and encryption.
@@ -61,7 +62,7 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 	if err := c.wire().Call(ctx, &wire.GetRotation{}, &rotation); err != nil {
 		return nil, err
 	}
-	t.Rotating, t.Pending = rotation.Phase != wire.RotationNone, pendingOf(&rotation)
+	t.Rotating, t.Pending, t.secretUnused = rotation.Phase != wire.RotationNone, pendingOf(&rotation), rotation.SecretUnused
 	if t.keys, err = c.listKeys(ctx); err != nil {
 		return nil, err
 	}
@@ -117,7 +118,7 @@ func (c *Conn) SetDataEncryption(ctx context.Context, on bool) error {
 }
 
 // RetireSecret makes the cluster accept only certificates. This cannot be undone. A new cluster does it
-// automatically.
+// automatically, but only RetireSecret also ends the join tokens from before the cluster had formed.
 //
 // It fails with [ashlar.Busy] if the caller uses the secret, or if the masters would lose their quorum.
 // Unless force is set, it also fails while any node or client still depends on the secret.
@@ -126,7 +127,7 @@ func (c *Conn) RetireSecret(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	if err := t.checkRetire(force); err != nil || t.SecretRetired {
+	if err := t.checkRetire(force); err != nil {
 		return err
 	}
 	return c.wire().Call(ctx, &wire.SetTrust{Version: t.version, Change: wire.RetireSecret}, nil)

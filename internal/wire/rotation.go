@@ -63,10 +63,11 @@ func (r *Rotation) Fields(c *Codec) {
 	List(c, &r.Bridges, BridgesMax, func(c *Codec, b *[]byte) { Blob(c, b, CertificateMax) })
 }
 
-// AllFields is Fields followed by the rotation.
+// AllFields is Fields followed by the rotation and the expired keys.
 func (m *Trust) AllFields(c *Codec) {
 	m.Fields(c)
 	m.Rotation.Fields(c)
+	U64s(c, &m.Expired, KeysMax)
 }
 
 // Accepts reports whether the certificates of a CA are valid.
@@ -123,6 +124,9 @@ type TrustUpdate struct {
 	Now         int64 // the cluster time, by which certificates are dated
 	Secret      []byte
 	Certificate []byte // only in the answer to RenewCertificate
+	// EarlyTokens says that the join tokens from before the CA existed are valid. It can change while
+	// Trust keeps its version.
+	EarlyTokens bool
 }
 
 // Kind implements Message.
@@ -134,6 +138,7 @@ func (m *TrustUpdate) Fields(c *Codec) {
 	I64(c, &m.Now)
 	Blob(c, &m.Secret, KeyBytesMax)
 	Blob(c, &m.Certificate, CertificateMax)
+	Bool(c, &m.EarlyTokens)
 }
 
 // RenewCertificate asks one of [Trust.Issuers] for a certificate of the sender. A client must send the
@@ -192,6 +197,9 @@ type Pending struct {
 	Cause   PendingCause
 	Holder  string // as in Holder.String
 	Process string // "NAME at ADDRESS", if it is connected
+	// Survives says that the end of the rotation would not cut it off, because it has a certificate from
+	// the new CA, or can read one from its file.
+	Survives bool
 }
 
 // RotationState is the progress of a rotation.
@@ -204,6 +212,8 @@ type RotationState struct {
 	Settled bool
 	// StaleSecretFiles has "NODE: ERROR" for each node that cannot update its secret file.
 	StaleSecretFiles []string
+	// SecretUnused says that the secret is retired, or that the leader is about to retire it automatically.
+	SecretUnused bool
 }
 
 // Kind implements Message.
@@ -217,10 +227,12 @@ func (m *RotationState) Fields(c *Codec) {
 		U8(c, &p.Cause)
 		Text(c, &p.Holder, textMax)
 		Text(c, &p.Process, 2*textMax)
+		Bool(c, &p.Survives)
 	})
 	U32(c, &m.Omitted)
 	Bool(c, &m.Settled)
 	List(c, &m.StaleSecretFiles, KeysPageMax, func(c *Codec, s *string) { Text(c, s, textMax+EventTextMax) })
+	Bool(c, &m.SecretUnused)
 }
 
 // ForceRotation ends a phase of the rotation to Newest, although nodes or clients are pending. It does

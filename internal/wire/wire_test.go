@@ -30,8 +30,9 @@ func fill(v reflect.Value, n *uint64, depth int) {
 		for i := range v.NumField() {
 			fill(v.Field(i), n, depth)
 		}
-		if v.Type() == reflect.TypeFor[Holder]() { // it is not sent
+		if v.Type() == reflect.TypeFor[Holder]() { // these are not sent
 			v.FieldByName("Authority").SetZero()
+			v.FieldByName("Provisional").SetZero()
 		}
 	case reflect.Slice:
 		if depth > 3 {
@@ -68,11 +69,13 @@ func normal(m Message) {
 	case *Operation:
 		m.SplitsJournals, m.OldImageWriter, m.OldSnapshotReader, m.OldCloser, m.Client = false, false, false, false, 0
 	case *Trust:
-		m.Rotation = Rotation{}
+		m.Rotation, m.Expired = Rotation{}, nil
+	case *Joined:
+		m.Certified.Trust.Expired = nil
 	case *TrustNow:
-		m.Trust.Rotation = Rotation{}
+		m.Trust.Rotation, m.Trust.Expired = Rotation{}, nil
 	case *Certified:
-		m.Trust.Rotation = Rotation{}
+		m.Trust.Rotation, m.Trust.Expired = Rotation{}, nil
 	case *Write:
 		m.Data = nil
 	case *Forward:

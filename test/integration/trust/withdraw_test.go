@@ -20,7 +20,8 @@ func TestARemovedNodeKeepsNoAccess(t *testing.T) {
 	n4.serves()
 	n1.until("ashlar node drain n4 --wait")
 	n4.stop(syscall.SIGTERM)
-	n4.until("ashlar node remove n4 | grep 'revoked the certificate of n4'")
+	n4.until("ashlar node remove n4 >out")
+	n4.sh("grep 'revoked the certificate of n4' out; grep 'cannot list the keys that were created on n4' out")
 	n4.fails(useFiles, "certificate of node n4 was revoked")
 	n4.fails("rm -r data; "+useFiles, "secret was retired")
 
@@ -41,6 +42,7 @@ func TestAMachineIsReinstalledWithoutALeader(t *testing.T) {
 	n1, n2, n3 := found(t)
 	ops := n1.keyFor("ops", "--admin")
 	n1.until("ashlar trust status | grep 'secret *retired'")
+	oldDisk := copyOf(n2)
 	for _, m := range []*machine{n2, n3} {
 		m.stop(syscall.SIGKILL)
 		m.sh("rm -r data etc/*")
@@ -48,12 +50,17 @@ func TestAMachineIsReinstalledWithoutALeader(t *testing.T) {
 	n2.fails("mkdir kept; cp -p "+n1.dir+"/etc/client.toml "+n1.dir+"/etc/secret kept; "+n2.install("--join kept/client.toml"), "this works without a leader")
 	n1.until("! ashlar volume list")
 	n2.fails(n2.install("--join "+ops.sh("ashlar node token")), "create the token as root on a node")
+	n1.fails("ashlar node token | ashlar node join --config etc/ashlar.toml -", "a node with this name is running")
 	n2.sh(n2.install("--join " + n1.sh("ashlar node token")))
+	provisional := copyOf(n2)
 	n2.start()
 	n1.until("ashlar node force-quorum n1 >out || true; grep 'masters to remove' out; ! grep -w silent.*n2 out")
 	n1.sh("ashlar node force-quorum n1 --accept-data-loss")
 	n2.serves()
 	n2.until("! grep VOUCHER data/trust; ashlar trust status | grep 'secret *retired'; " + useFiles)
+	oldDisk.fails(useFiles, "certificate of node n2 was revoked")
+	n1.sh("ashlar key revoke node:n2 --force")
+	provisional.fails("ashlar volume list", "certificate of node n2 was revoked")
 }
 
 func TestStatusReportsASecretThatAClientKeepsInUse(t *testing.T) {
@@ -76,4 +83,19 @@ func TestStatusReportsASecretThatAClientKeepsInUse(t *testing.T) {
 	a.Follow(p.Next)
 	a.Healthy()
 	laptop.fails(useFiles, "secret was retired")
+}
+
+func TestRetiringTheSecretByHandEndsTheEarlyTokens(t *testing.T) {
+	t.Parallel()
+	n1, n2, n3, n4 := newMachine(t, "n1"), newMachine(t, "n2"), newMachine(t, "n3"), newMachine(t, "n4")
+	n1.sh(n1.install("--masters n1=" + n1.addr + ",n2=" + n2.addr + ",n3=" + n3.addr))
+	n1.start()
+	forN2, forN3, spare := n1.sh("ashlar node token"), n1.sh("ashlar node token"), n1.sh("ashlar node token")
+	for m, token := range map[*machine]string{n2: forN2, n3: forN3} {
+		m.sh(m.install("--join " + token))
+		m.start()
+	}
+	n1.until("ashlar trust status | grep 'secret *retired'")
+	n1.sh("ashlar trust retire-secret")
+	n4.fails(n4.install("--join "+spare), "no longer authorized")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -30,12 +31,14 @@ type report struct {
 	process ashlar.Incarnation
 }
 
-// set ignores a report without a certificate that its process has already replaced. A node abandons such a
-// request when it has stored its certificate, and the next one may overtake it.
-func (r *reports) set(p *rpc.Peer, m *wire.SyncTrust) {
+// set ignores a report that its process has already replaced. A node abandons its request when it has stored
+// a certificate from the newest CA, and the next request may overtake the abandoned one.
+func (r *reports) set(p *rpc.Peer, m *wire.SyncTrust, newest []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if old := r.byNode[p.Name]; len(m.Stored) > 0 || len(old.Stored) == 0 || old.process != p.Incarnation {
+	old := r.byNode[p.Name]
+	late := len(old.Stored) > 0 && len(m.Stored) == 0 || bytes.Equal(old.Stored, newest) && !bytes.Equal(m.Stored, newest)
+	if !late || old.process != p.Incarnation {
 		r.byNode[p.Name] = report{*m, p.Incarnation}
 	}
 }
@@ -67,11 +70,11 @@ func (f *Manager) noteReport(ctx context.Context, p *rpc.Peer, m *wire.SyncTrust
 	if err := f.checkPeer(p); err != nil {
 		return err
 	}
+	t := &f.trusted.Load().trust
 	if p.Role == wire.RoleNode {
-		f.reports.set(p, m)
+		f.reports.set(p, m, t.Newest())
 		f.progress.Notify()
 	}
-	t := &f.trusted.Load().trust
 	if p.Holder.Kind != wire.HolderKey || t.Phase != wire.RotationClients || !bytes.Equal(m.Stored, t.Authority) {
 		return nil
 	}
@@ -92,8 +95,13 @@ func (f *Manager) updateFor(ctx context.Context, p *rpc.Peer) (*wire.TrustUpdate
 		u.Secret = t.authority.Secrets(f.ring.Secret())
 	} else {
 		u.Trust.Revoked, u.Trust.GrantKey, u.Trust.OtherGrantKey, u.Trust.Bridges = t.revokedNodes, nil, nil, nil
+		u.Trust.Expired = nil
 	}
 	if err := f.checkPeer(p); err != nil { // it may have been revoked while it waited
+		return nil, err
+	}
+	var err error
+	if u.EarlyTokens, err = leader.Exists(f.l, key.RetireSecret()); err != nil {
 		return nil, err
 	}
 	return u, f.l.Confirm(ctx)
@@ -117,6 +125,9 @@ func (f *Manager) renewCertificate(ctx context.Context, r *rpc.Request) (wire.Me
 	if err := f.ensureAuthority(ctx); err != nil {
 		return nil, err
 	}
+	if err := f.completeJoin(ctx, r); err != nil {
+		return nil, err
+	}
 	t := f.trusted.Load()
 	i := slices.IndexFunc(t.issuers(), func(a *trust.Authority) bool { return bytes.Equal(a.Certificate(), m.Authority) })
 	if i < 0 || i > 0 && p.Role != wire.RoleNode {
@@ -131,6 +142,38 @@ func (f *Manager) renewCertificate(ctx context.Context, r *rpc.Request) (wire.Me
 		u.Certificate = certificate
 	}
 	return u, err
+}
+
+// completeJoin records the key of a node that has joined without a leader. It precedes the node's first
+// certificate, which during a rotation may be for another key.
+func (f *Manager) completeJoin(ctx context.Context, r *rpc.Request) error {
+	h := &r.Peer.Holder
+	if h.Provisional == 0 {
+		return nil
+	}
+	return f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
+		k := &wire.Key{Holder: wire.Holder{Kind: wire.HolderNode, ID: h.Provisional, Name: h.Name}, Created: f.term.ClusterTime(), By: h.String()}
+		if voucher, err := authority.Find(tx, h.ID); err != nil {
+			return nil, err
+		} else if voucher != nil { // so the revocation of the voucher lists this node
+			k.By = voucher.Holder.String()
+		}
+		if added, err := authority.Add(tx, k); !added {
+			return nil, err
+		}
+		return takeName(tx, k)
+	})
+}
+
+// takeName lets the new key of a joining machine replace the node of that name, so the old system disk loses its access.
+func takeName(tx meta.Tx, k *wire.Key) (*wire.Event, error) {
+	switch n, err := authority.RevokeEarlier(tx, k.Created, &k.Holder); {
+	case err != nil:
+		return nil, err
+	case n > 0:
+		return keyEvent(&k.Holder, "created, and its earlier certificate revoked"), nil
+	}
+	return keyEvent(&k.Holder, "created"), nil
 }
 
 var errAuthorityChanged = ashlar.E("issue certificate", ashlar.Conflict, "", errors.New("the certificate authority was replaced at the same time; try again"))
@@ -158,13 +201,8 @@ func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority
 		if !added || err != nil {
 			return nil, err
 		}
-		// A machine that joins under a known name takes that node's place, so the old system disk loses its access.
 		if _, joins := r.Msg.(*wire.Certify); joins && k.Holder.Kind == wire.HolderNode {
-			if n, err := authority.RevokeEarlier(tx, wall, &k.Holder); err != nil {
-				return nil, err
-			} else if n > 0 {
-				return keyEvent(&k.Holder, "created, and its earlier certificate revoked"), nil
-			}
+			return takeName(tx, &k)
 		}
 		return keyEvent(&k.Holder, "created"), nil
 	})
