@@ -49,6 +49,16 @@ func (c *making) commands(ctx context.Context, lines ...string) error {
 	return nil
 }
 
+// restart stops the cluster and its mount, and starts them again.
+func (c *making) restart(ctx context.Context, binary string) error {
+	c.Stop()
+	up, err := released.Open(ctx, binary, c.dir)
+	if err == nil {
+		c.Cluster = up
+	}
+	return err
+}
+
 // addedDisk adds a disk to a running node, if the release can.
 func (c *making) addedDisk(ctx context.Context) error {
 	if !c.has("disk add") {
@@ -83,7 +93,7 @@ func fill(ctx context.Context, binary, dir string, offered []string) ([]byte, er
 	if err := c.images(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.rotation(ctx); err != nil {
+	if err := c.rotation(ctx, binary); err != nil {
 		return nil, err
 	}
 	if err := c.services(ctx); err != nil {
@@ -116,11 +126,9 @@ func fill(ctx context.Context, binary, dir string, offered []string) ([]byte, er
 	if err := c.siteBackup(ctx); err != nil { // it exports the configuration, so it comes last
 		return nil, err
 	}
-	c.Stop()
-	if up, err = released.Open(ctx, binary, dir); err != nil {
+	if err := c.restart(ctx, binary); err != nil {
 		return nil, err
 	}
-	c.Cluster = up
 	if err := cmp.Or(change(c.MountDir), c.write(ctx, 200)); err != nil {
 		return nil, err
 	}

@@ -13,11 +13,15 @@ import (
 )
 
 // rotation replaces the CA and the secret, if the release can. It runs before there are keys to wait for.
-func (c *making) rotation(ctx context.Context) error {
+// That cuts off the mount, which has only the secret, so the cluster starts again.
+func (c *making) rotation(ctx context.Context, binary string) error {
 	if !c.has("trust rotate") {
 		return nil
 	}
-	return c.commands(ctx, "trust rotate")
+	if err := c.commands(ctx, "trust rotate --force"); err != nil {
+		return err
+	}
+	return c.restart(ctx, binary)
 }
 
 // services makes keys, and by one of them all else that the first release had not.
