@@ -53,12 +53,16 @@ func (c *cluster) once(ctx context.Context, f fault, lead bool, watch time.Durat
 	}
 	l := c.load()
 	defer l.stop()
+	disk := c.diskLoad()
+	defer disk.stop()
 	quiet = l.watch(ctx, quietTime)
+	quiet.disk = disk.watch(ctx, 0).longest
 	undo, err := f(c, n)
 	if err != nil {
 		return quiet, stall, err
 	}
 	stall = l.watch(ctx, watch)
+	stall.disk = disk.watch(ctx, 0).longest
 	if err := undo(); err != nil {
 		return quiet, stall, err
 	}

@@ -19,6 +19,7 @@ const (
 	fileBytes = 64 << 10
 	block     = 4 << 10
 	every     = 2 * time.Millisecond
+	diskEvery = 20 * time.Millisecond
 	// quietTime is watched before a fault and after the node is back, killTime
 	// and silentTime after it.
 	quietTime  = 2 * time.Second
@@ -30,10 +31,11 @@ const (
 
 // load is applications at work: each in a loop of operations.
 type load struct {
-	dir  string
-	done chan struct{}
-	wg   sync.WaitGroup
-	apps []*app
+	dir   string
+	every time.Duration // between the operations of one application
+	done  chan struct{}
+	wg    sync.WaitGroup
+	apps  []*app
 }
 
 // app is one application. began is when its present operation did, 0 between
@@ -56,22 +58,16 @@ type sample struct {
 	which   string
 	count   int
 	errors  []string
+	disk    time.Duration // the longest sync on the nodes' file system itself
 }
 
 // load starts the applications.
 func (c *cluster) load() *load {
-	l := &load{dir: filepath.Join(c.mount.Dir, "files"), done: make(chan struct{})}
+	l := &load{dir: filepath.Join(c.mount.Dir, "files"), every: every, done: make(chan struct{})}
 	l.run("write, close", func(r *rand.Rand, buf []byte) error {
 		return l.file(r, os.O_RDWR|os.O_CREATE, func(f *os.File, off int64) error { _, err := f.WriteAt(buf, off); return err })
 	})
-	l.run("write, fsync", func(r *rand.Rand, buf []byte) error {
-		return l.file(r, os.O_RDWR|os.O_CREATE, func(f *os.File, off int64) error {
-			if _, err := f.WriteAt(buf, off); err != nil {
-				return err
-			}
-			return f.Sync()
-		})
-	})
+	l.run("write, fsync", l.writeAndSync)
 	l.run("read", func(r *rand.Rand, buf []byte) error {
 		// Past the kernel's cache, which would answer without anybody.
 		return l.file(r, os.O_RDWR|os.O_CREATE|syscall.O_DIRECT, func(f *os.File, off int64) error {
@@ -83,6 +79,23 @@ func (c *cluster) load() *load {
 		})
 	})
 	return l
+}
+
+// diskLoad starts an application on the file system that has the nodes' disks. It shows which pauses
+// come from that file system, and not from the cluster.
+func (c *cluster) diskLoad() *load {
+	l := &load{dir: filepath.Join(c.Dir, "local"), every: diskEvery, done: make(chan struct{})}
+	l.run("write, fsync", l.writeAndSync)
+	return l
+}
+
+func (l *load) writeAndSync(r *rand.Rand, buf []byte) error {
+	return l.file(r, os.O_RDWR|os.O_CREATE, func(f *os.File, off int64) error {
+		if _, err := f.WriteAt(buf, off); err != nil {
+			return err
+		}
+		return f.Sync()
+	})
 }
 
 // file opens a file, does something at a block of it and closes it.
@@ -112,7 +125,7 @@ func (l *load) run(name string, op func(r *rand.Rand, buf []byte) error) {
 		for i := range buf {
 			buf[i] = byte(r.Uint32()) | 1 // zeros take no room and are not copied
 		}
-		tick := time.NewTicker(every)
+		tick := time.NewTicker(l.every)
 		defer tick.Stop()
 		for {
 			select {

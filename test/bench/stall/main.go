@@ -22,7 +22,7 @@
 // write 4 KiB and sync it, about every 2 ms, at a mount's default settings; an
 // operation's time is from open to close. Each figure is the longest operation
 // that ran in the seconds after the fault, of several faults the median and the
-// worst.
+// worst. Each run also prints the longest sync on the local file system in the same seconds.
 package main
 
 import (

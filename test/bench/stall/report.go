@@ -27,8 +27,8 @@ func (c *cluster) measure(ctx context.Context, f fault, lead bool, watch time.Du
 		r.which[stall.which]++
 		r.errors = append(r.errors, stall.errors...)
 		r.count += stall.count
-		fmt.Printf("  %2d: longest %-8s (%s), before the fault %s, %d operations\n",
-			i+1, seconds(stall.longest), stall.which, seconds(quiet.longest), stall.count)
+		fmt.Printf("  %2d: longest %-8s (%s), local disk %s; before the fault %s, local disk %s; %d operations\n",
+			i+1, seconds(stall.longest), stall.which, seconds(stall.disk), seconds(quiet.longest), seconds(quiet.disk), stall.count)
 	}
 	return r, nil
 }
