@@ -18,7 +18,8 @@ func (c *making) rotation(ctx context.Context, binary string) error {
 	if !c.has("trust rotate") {
 		return nil
 	}
-	if err := c.commands(ctx, "trust rotate --force"); err != nil {
+	key := filepath.Join(c.dir, "rotation.toml")
+	if err := c.commands(ctx, "key create rotation --admin --output "+key, "--cluster "+key+" trust rotate --force"); err != nil {
 		return err
 	}
 	return c.restart(ctx, binary)
