@@ -2,15 +2,14 @@ package siteconfig
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -39,6 +38,9 @@ var trustKind = &kind[trustSettings]{
 			r.manual("the secret is retired permanently; write secret_retired = true")
 		}
 		want.SecretRetired = have.SecretRetired
+		if len(vault.Parse(r.live.secret).All) > 1 { // the cluster has replaced its CA
+			dropOwnSuccessorKeys(want, have)
+		}
 		return mergeSuccessorKeys(want, have)
 	},
 	check: func(_ context.Context, r *review, want, have *trustSettings) error {
@@ -59,16 +61,13 @@ var trustKind = &kind[trustSettings]{
 	}),
 }
 
-func (c *cluster) successorKeys(ctx context.Context) (keys []string, _ error) {
+// successorKeys returns the cluster's own successor key first.
+func (c *cluster) successorKeys(ctx context.Context) ([]string, error) {
 	var own wire.Secret
-	switch err := plumbing.Wire(c.conn).Call(ctx, &wire.GetSuccessorKey{}, &own); {
-	case errors.Is(err, ashlar.Unsupported):
-		c.warnf("the successor key is left out, because the leader runs an older release; in a new cluster, clients need new key files")
-	case err != nil:
+	if err := plumbing.Wire(c.conn).Call(ctx, &wire.GetSuccessorKey{}, &own); err != nil {
 		return nil, err
-	default:
-		keys = append(keys, string(own.Secret))
 	}
+	keys := []string{string(own.Secret)}
 	docs, _, err := c.docs.Documents(ctx, state.PredecessorDocuments)
 	for _, d := range docs {
 		key, err := state.OpenSuccessorKey(d, c.secret)
@@ -77,6 +76,13 @@ func (c *cluster) successorKeys(ctx context.Context) (keys []string, _ error) {
 		}
 	}
 	return keys, err
+}
+
+// dropOwnSuccessorKeys keeps the cluster from becoming its own successor, which would accept the key files of a
+// CA that a rotation has replaced.
+func dropOwnSuccessorKeys(want, have *trustSettings) {
+	own := []byte(have.SuccessorKeys[0])
+	want.SuccessorKeys = slices.DeleteFunc(slices.Clone(want.SuccessorKeys), func(key string) bool { return trust.SameCluster([]byte(key), own) })
 }
 
 // mergeSuccessorKeys gives want the keys of the cluster, followed by its own keys from other authorities.

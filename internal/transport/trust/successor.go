@@ -1,6 +1,7 @@
 package trust
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/x509"
@@ -40,6 +41,13 @@ func (a *Authority) SuccessorKey() ([]byte, error) {
 		return nil, err
 	}
 	return c.Text(nil)
+}
+
+// SameCluster reports whether two successor keys are from authorities of one cluster.
+func SameCluster(a, b []byte) bool {
+	first, errFirst := parseSuccessorKey(a)
+	second, errSecond := parseSuccessorKey(b)
+	return errFirst == nil && errSecond == nil && bytes.Equal(first.authority.RawSubject, second.authority.RawSubject)
 }
 
 func parseSuccessorKey(text []byte) (*Credential, error) {
