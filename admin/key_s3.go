@@ -245,7 +245,7 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 		return err
 	}
 	missing := cmderr.Hintf(ashlar.E("S3 key", ashlar.NotExist, key, nil),
-		"`ashlar key list` lists all keys; only the rights of S3 keys can be changed, so replace any other key with a new one")
+		"`ashlar key list --all` lists all keys; if a client key has expired or needs other rights, replace it with a new one")
 	found := findS3Key(all, key)
 	if found == nil {
 		return missing

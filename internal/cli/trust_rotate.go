@@ -113,17 +113,20 @@ func printPending(g *global, r *admin.Rotation) {
 			if p.Process != "" {
 				who += " (" + ashlar.Printable(p.Process) + ")"
 			}
-			if g.sayf("%s  %s: %s", heading, who, p.Problem); !cutOff {
+			if heading != "" {
+				g.sayf("\n%s", heading)
+				heading = ""
+			}
+			if g.sayf("  %s: %s", who, p.Problem); !cutOff {
 				g.sayf("    %s", p.Next)
 			}
-			heading = ""
 		}
 	}
-	list("\nCut off. A node needs `ashlar node join`, and a client needs a new key:\n", true)
+	list("Cut off. A node needs `ashlar node join`, and a client needs a new key:", true)
 	if r.Finished {
-		list("\nThese keep a valid key, but can fail when they restart or reconnect:\n", false)
+		list("These keep a valid key, but can fail when they restart or reconnect:", false)
 	} else {
-		list("\nWaiting for:\n", false)
+		list("Waiting for:", false)
 	}
 }
 

@@ -54,6 +54,9 @@ func acceptPreface(l *link, id *Identity) (*wire.DeathNotice, error) {
 	if _, err := checkHello(id, &hello); err != nil {
 		return nil, err
 	}
+	if hello.Features&wire.FeatureTLS != 0 { // see askCluster
+		return nil, denied("the client belongs to this cluster, but the client and the server do not accept each other's credentials")
+	}
 	return nil, errNeedsTLS
 }
 

@@ -255,7 +255,8 @@ func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 }
 
 // ErrOtherCluster is the cause of a refusal by a server that does not know the authority of the client's key.
-var ErrOtherCluster = errors.New("the client's key belongs to a different cluster than the server, or `ashlar trust rotate` has replaced its certificate authority")
+var ErrOtherCluster = errors.New("the client's key belongs to a different cluster than the server, or `ashlar trust rotate` has replaced its certificate authority; " +
+	"a client then needs a key from `ashlar key create`, and a node needs `ashlar node join`")
 
 var (
 	errNoCertificate = ashlar.E("handshake", ashlar.NotReady, "", errors.New("the node has no certificate yet"))

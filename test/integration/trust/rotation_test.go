@@ -154,20 +154,34 @@ func TestOnlyForceCutsOffAbsentNodesAndClients(t *testing.T) {
 	ops.fails("ashlar trust rotate", "absent: no client has used the key")
 	frozen.sh(useFiles)
 	ops.fails("ashlar trust rotate", "frozen: the client cannot write its key file")
-	ops.sh("ashlar trust rotate --force >out; grep -A2 'Cut off' out | grep absent; ! ashlar key list | grep ^absent")
-	ops.sh("grep -A1 'keep a valid key' out | grep frozen") // a running mount would continue
+	ops.sh("ashlar trust rotate --force >out; grep -A2 '^Cut off' out | grep '^  absent'; ! ashlar key list | grep ^absent")
+	ops.sh("grep -A1 '^These keep a valid key' out | grep '^  frozen'") // a running mount would continue
 	absent.fails(useFiles, "`ashlar trust rotate` has replaced")
 
 	ops.sh("ashlar key revoke frozen")
 	n3.stop(syscall.SIGKILL)
 	ops.sh("ashlar trust rotate --force | grep -A1 'Cut off' | grep node:n3")
 	n3.start()
-	n3.until("grep '`ashlar trust rotate` has replaced' log")
+	n3.until("grep '`ashlar trust rotate` has replaced.*`ashlar node join`' log")
+	n3.sh("! grep 'upgrade the client' log " + n1.dir + "/log")
 	n3.stop(syscall.SIGKILL)
 	n3.sh("ashlar node join --config etc/ashlar.toml " + ops.sh("ashlar node token"))
 	n3.start()
 	n3.serves()
 	n3.until("ashlar status --wait --timeout 1m; cmp etc/secret " + n1.dir + "/etc/secret; " + useFiles)
+}
+
+func TestAnOldExportDoesNotBringTheOldCABack(t *testing.T) {
+	t.Parallel()
+	n1, stolen := newMachine(t, "n1"), newMachine(t, "stolen")
+	n1.sh(n1.install("--masters n1=" + n1.addr))
+	n1.start()
+	n1.serves()
+	n1.sh("ashlar status --wait --timeout 1m")
+	ops := n1.keyFor("ops", "--admin")
+	stolen.sh("cp -p " + ops.dir + "/etc/client.toml etc; ashlar volume list")
+	ops.sh("ashlar config export --secrets >old.toml; ashlar trust rotate; ashlar config apply old.toml")
+	stolen.fails("ashlar volume list", "`ashlar trust rotate` has replaced")
 }
 
 func TestOnlyForceCutsOffTheUsersOfTheSecret(t *testing.T) {
