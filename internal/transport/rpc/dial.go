@@ -29,6 +29,10 @@ func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, e
 	for {
 		id := c.identity()
 		conn, err := c.dialAs(ctx, id, addr, k)
+		// A new cluster can issue its certificates and retire its secret within one handshake.
+		if kindOf(err) == ashlar.Auth && len(id.Ring.Secret()) > 0 && (id.Ring.Credential() != nil || id.Ring.FollowsNode()) {
+			conn, err = c.dialAs(ctx, id, addr, k)
+		}
 		if c.bind(id.Cluster, err == nil) {
 			return conn, err
 		}

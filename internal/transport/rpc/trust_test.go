@@ -304,3 +304,15 @@ func TestAClientDoesNotFallBackFromTLS(t *testing.T) {
 		t.Error("the client has sent a handshake without TLS")
 	}
 }
+
+func TestANodeConnectsIfTheSecretIsRetiredDuringItsHandshake(t *testing.T) {
+	s := newSite(t, ServerOptions{})
+	ring, certificate := trust.NewRing(testID.Secret, nil), s.Credential(wire.Holder{Kind: wire.HolderNode, Name: "a"})
+	afterHello := func(hello []byte) []byte {
+		ring.SetCredential(certificate)
+		s.Change(func(t *wire.Trust) { t.SecretRetired = true })
+		return hello
+	}
+	s.meddle.Store(&afterHello)
+	s.must(s.client(Identity{Role: wire.RoleNode, Name: "a", Ring: ring}), &wire.GetAttr{})
+}
