@@ -25,6 +25,7 @@ func TestAForcedQuorumReportsTheStepThatItIsAt(t *testing.T) {
 		})
 		c.down(c.names()...)
 		c.up("m1")
+		synctest.Wait() // until m1 has replayed its log
 		release := sync.OnceFunc(func() { close(reported) })
 		_, err := c.adminConn().ForceQuorumWithProgress(c.ctx(), "m1", func(step string, _, _ uint64) {
 			if step == "asking the chunkservers" {

@@ -34,8 +34,10 @@ func TestAPendingTruncationIsNotRepeatedAfterAMove(t *testing.T) {
 
 		next := move()
 		var polls atomic.Int32
+		written := make(chan struct{})
 		next.here.SetFault(func(op string) error {
 			if op == "GetAttr" && polls.Add(1) == 5 { // more than any call needs that does not wait
+				defer close(written)
 				if err := finish(); err != nil {
 					t.Error(err)
 				}
@@ -48,6 +50,7 @@ func TestAPendingTruncationIsNotRepeatedAfterAMove(t *testing.T) {
 		if polls.Load() < 5 {
 			t.Fatal("the truncation was acknowledged while it was pending")
 		}
+		<-written // the fifth poll may belong to another goroutine than the call
 		a, err := s.mount.GetAttr(t.Context(), superuser, s.here.c.Inode("f"))
 		if got := read(t, s.mount, "f"); err != nil || got != "second" || a.Mode != 0o600 {
 			t.Errorf("the file has %q and mode %o: %v", got, a.Mode, err)
