@@ -220,7 +220,7 @@ func (s *snapshot) reuseDir(a, live *ashlar.Attr, src string) (bool, error) {
 	return true, nil
 }
 
-// narrow gives a live directory permissions that exceed neither its own nor those of a, and returns them.
+// narrow limits a live directory to the access that both it and a allow, and returns its new permissions.
 func (s *snapshot) narrow(a, live *ashlar.Attr) (protection, error) {
 	v := s.v
 	restored, err := v.restoredOver(a, live)

@@ -160,7 +160,7 @@ func (v restore) checkAccess(from VolumeSnapshot, a *ashlar.Attr, name string, l
 	return cmp.Or(err, s.wideningError(false))
 }
 
-// overwriteAt restores a file or tree over one that exists.
+// overwriteAt restores a file or tree over an existing file or tree.
 func (s *snapshot) overwriteAt(a *ashlar.Attr, src string, live place) error {
 	switch {
 	case a.Type != ashlar.TypeDir:

@@ -62,7 +62,7 @@ type Trust struct {
 	SecretRetired bool    // the secret lets nobody in
 	EncryptData   bool
 	GrantKey      []byte // signs what confines keys; only those who administer learn it
-	// Expired has those of Revoked that have expired, in order. Only AllFields codes it, and no file has it.
+	// Expired is the sorted list of the revoked keys that have expired. Only AllFields encodes it, and no file stores it.
 	Expired  []KeyID
 	Rotation // coded by AllFields, but not by Fields
 }
