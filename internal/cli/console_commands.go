@@ -148,7 +148,7 @@ var offers = map[string]offer{
 	"fs chown":    {grant: changes, flags: "recursive", silent: true},
 	"fs ls":       {grant: confides, flags: "snapshot"},
 	"fs mkdir":    {grant: changes, flags: "parents owner mode", silent: true},
-	"fs rm":       {grant: destroys, flags: "recursive force", silent: true},
+	"fs rm":       {grant: destroys, flags: "recursive force only-dir", silent: true},
 	"fs snapshot": {grant: changes, flags: "replace force", silent: true},
 
 	"gateway drain":   {grant: operates},

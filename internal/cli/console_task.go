@@ -73,16 +73,35 @@ func wrongIf(key string, err error) error {
 	return wrongf(key, "%s", printableError(err))
 }
 
-// run adds a command to the plan. flags has pairs of a name and a value, and omits a flag whose value is empty.
-func (t *task) run(title, command string, args []string, flags ...string) *console.Step {
+// callOf returns a call. flags has pairs of a name and a value, and omits a flag whose value is empty.
+func callOf(command string, args []string, flags ...string) console.Call {
 	call := console.Call{Name: command, Args: args, Flags: map[string][]string{}}
 	for pair := range slices.Chunk(flags, 2) {
 		if pair[1] != "" {
 			call.Flags[pair[0]] = append(call.Flags[pair[0]], pair[1])
 		}
 	}
-	t.plan.Steps = append(t.plan.Steps, console.Step{Title: title, Call: call})
+	return call
+}
+
+// run adds a command to the plan, with the flags of callOf.
+func (t *task) run(title, command string, args []string, flags ...string) *console.Step {
+	t.plan.Steps = append(t.plan.Steps, console.Step{Title: title, Call: callOf(command, args, flags...)})
 	return &t.plan.Steps[len(t.plan.Steps)-1]
+}
+
+// onUndo names the command that removes an object, with the flags of callOf. A command calls it as soon as it
+// has created the object, and never for an object that existed. If the command is a step of a task, and that
+// step, a later step or Plan.Finish fails, the console runs these commands in reverse order.
+func (g *global) onUndo(command string, args []string, flags ...string) {
+	if e, ok := g.environment.(*consoleEnv); ok {
+		e.out.OnUndo(callOf(command, args, flags...))
+	}
+}
+
+// onUndoMkdir is onUndo for a directory. The directory stays if it has gained a file meanwhile.
+func (g *global) onUndoMkdir(volume, name string) {
+	g.onUndo("fs rm", []string{remoteAt(volume, name).text}, "only-dir", "true")
 }
 
 // keep notes in the plan that a step is not needed.

@@ -377,6 +377,7 @@ func runCat(ctx context.Context, g *global, f *files, arg string) error {
 type rmOptions struct {
 	recursive bool
 	force     bool
+	onlyDir   bool
 }
 
 func newFSRmCmd(g *global) *cobra.Command {
@@ -402,16 +403,19 @@ it is off. Scheduled clones are deleted permanently.
 	}
 	c.Flags().BoolVarP(&o.recursive, "recursive", "r", false, "remove directories and their contents")
 	c.Flags().BoolVarP(&o.force, "force", "f", false, "ignore paths that do not exist")
+	c.Flags().BoolVar(&o.onlyDir, "only-dir", false, "refuse a path that is not a directory, as rmdir does")
 	return c
 }
 
 func (o rmOptions) remove(v *client.Volume, r remote) error {
-	_, err := v.Lstat(r.name)
+	fi, err := v.Lstat(r.name)
 	switch {
 	case err != nil && o.force && ashlar.KindOf(err) == ashlar.NotExist:
 		return nil
 	case err != nil:
 		return err
+	case o.onlyDir && !fi.IsDir():
+		return failf(ashlar.NotDir, "cannot remove %s: it is not a directory", r.text)
 	case o.recursive:
 		return v.RemoveAll(r.name)
 	}

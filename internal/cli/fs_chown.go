@@ -167,13 +167,17 @@ func openDirectory(parent *client.Volume, name string, fi fs.FileInfo) (*client.
 }
 
 // openParent returns a view whose root is the parent directory of a path. It refuses symbolic links,
-// because a user could redirect the command with one. With create, it creates missing directories.
-func openParent(v *client.Volume, name string, create bool) (*client.Volume, error) {
+// because a user could redirect the command with one. If created is not nil, it creates missing directories,
+// and calls created with the path of each.
+func openParent(v *client.Volume, name string, created func(dir string)) (*client.Volume, error) {
 	parts := strings.Split(name, "/")
 	for i, part := range parts[:len(parts)-1] {
 		fi, err := v.Lstat(part)
-		if create && errors.Is(err, fs.ErrNotExist) {
-			if err = v.Mkdir(part, 0o755); err == nil || errors.Is(err, fs.ErrExist) {
+		if created != nil && errors.Is(err, fs.ErrNotExist) {
+			if err = v.Mkdir(part, 0o755); err == nil {
+				created(path.Join(parts[:i+1]...))
+			}
+			if err == nil || errors.Is(err, fs.ErrExist) {
 				fi, err = v.Lstat(part)
 			}
 		}
@@ -217,7 +221,7 @@ func (t *treeChange) run(ctx context.Context, paths []string) error {
 		t.bar = newBar(t.g, "files and directories", 0, false)
 	}
 	err := t.g.eachPath(ctx, paths, func(v *client.Volume, r remote) error {
-		parent, err := openParent(v, r.name, false)
+		parent, err := openParent(v, r.name, nil)
 		var fi fs.FileInfo
 		if err == nil {
 			fi, err = parent.Lstat(path.Base(r.name))

@@ -51,7 +51,7 @@ func (o *mkdirOptions) run(ctx context.Context, g *global, paths []string) error
 		}
 	}
 	return g.eachPath(ctx, paths, func(v *client.Volume, r remote) error {
-		err := o.create(v, r.name, mode.apply(fs.ModeDir|0o777), owner)
+		err := o.create(v, r.name, mode.apply(fs.ModeDir|0o777), owner, func(dir string) { g.onUndoMkdir(r.volume, dir) })
 		if err != nil {
 			err = fmt.Errorf("cannot create the directory %s: %w", ashlar.Printable(r.text), withoutPath(err))
 		}
@@ -62,9 +62,13 @@ func (o *mkdirOptions) run(ctx context.Context, g *global, paths []string) error
 	})
 }
 
-// create makes one directory. It removes the directory again if it cannot set the owner or the mode.
-func (o *mkdirOptions) create(v *client.Volume, fullName string, mode fs.FileMode, owner fileOwner) error {
-	v, err := openParent(v, fullName, o.parents)
+// create makes one directory. It calls created for each directory that it leaves, including the parents.
+func (o *mkdirOptions) create(v *client.Volume, fullName string, mode fs.FileMode, owner fileOwner, created func(dir string)) error {
+	var createdParent func(string)
+	if o.parents {
+		createdParent = created
+	}
+	v, err := openParent(v, fullName, createdParent)
 	if err != nil {
 		return err
 	}
@@ -78,9 +82,20 @@ func (o *mkdirOptions) create(v *client.Volume, fullName string, mode fs.FileMod
 	default:
 		return failf(ashlar.Exist, "it already exists")
 	}
-	if err := v.Mkdir(name, mode.Perm()); err != nil || o.mode+o.owner == "" {
+	if err := v.Mkdir(name, mode.Perm()); err != nil {
 		return err
 	}
+	if o.mode+o.owner != "" {
+		if err := o.setAccess(v, name, mode, owner); err != nil {
+			return err
+		}
+	}
+	created(fullName)
+	return nil
+}
+
+// setAccess gives a new directory in v its owner and mode, or else removes it.
+func (o *mkdirOptions) setAccess(v *client.Volume, name string, mode fs.FileMode, owner fileOwner) error {
 	fi, err := v.Lstat(name)
 	if err != nil {
 		return err

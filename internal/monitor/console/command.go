@@ -98,7 +98,11 @@ type Output struct {
 	blocks []block
 	size   int
 	cut    bool
+	undo   []Call // in the order of the changes
 }
+
+// OnUndo records the call that removes something that the command has created. A task that fails runs these calls.
+func (o *Output) OnUndo(call Call) { o.undo = append(o.undo, call) }
 
 // block is text, or a table.
 type block struct {

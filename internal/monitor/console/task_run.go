@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // taskRun is the progress of a task's plan.
@@ -16,8 +19,9 @@ type taskRun struct {
 	texts    []string // the command line of each step
 	outputs  []Output // of each step; may be read when the step has ended
 	finished atomic.Int32
-	// instructions may be read when the job is over.
+	// The other fields may be read when the job is over.
 	instructions []Instruction
+	undone       []string // for each step, the command lines that have undone it completely
 }
 
 // startTask plans a task, and runs its steps as a job.
@@ -61,7 +65,46 @@ func (v *visit) prepareStep(call *Call) (string, error) {
 	return text, nil
 }
 
-func (t *taskRun) run(ctx context.Context, c *Console) (err error) {
+// run runs the steps and checks their outcome. If either fails, it removes what the steps have created.
+func (t *taskRun) run(ctx context.Context, c *Console) error {
+	err := contain(func() error { return t.runSteps(ctx, c) })
+	if err == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+	defer cancel()
+	if undoErr := t.undo(ctx, c); undoErr != nil {
+		return fmt.Errorf("%w\nSome changes remain, because undoing them failed: %w", err, undoErr)
+	}
+	return err
+}
+
+// undoTimeout limits how long a failed task may take to undo its steps.
+const undoTimeout = 2 * time.Minute
+
+// undo runs the calls of [Output.OnUndo] in reverse order. It stops at the first failure, because the
+// object that remains may need the earlier ones.
+func (t *taskRun) undo(ctx context.Context, c *Console) error {
+	t.undone = make([]string, len(t.Steps))
+	for i, step := range slices.Backward(t.Steps) {
+		var texts []string
+		for _, call := range slices.Backward(t.outputs[i].undo) {
+			call.By, call.SeesFiles = step.Call.By, step.Call.SeesFiles
+			text, err := c.conf.Commands.Text(call)
+			if err == nil {
+				err = c.runCommand(ctx, call, text, &Output{})
+			}
+			if err != nil {
+				return fmt.Errorf("`%s`: %w", cmp.Or(text, call.Name), err)
+			}
+			texts = append(texts, text)
+		}
+		t.undone[i] = strings.Join(texts, "; ")
+	}
+	return nil
+}
+
+func (t *taskRun) runSteps(ctx context.Context, c *Console) (err error) {
 	printed := ""
 	for i, step := range t.Steps {
 		if step.Call.Name != "" {
@@ -101,6 +144,8 @@ func (v *visit) stepResults(j *job) []stepResult {
 		switch {
 		case s.Command == "":
 			s.State = "kept"
+		case i < finished && over && j.err != nil && t.undone[i] != "":
+			s.State, s.Command = "undone", t.undone[i]
 		case i < finished:
 			s.State, s.Tone = "done", "good"
 		case i == finished && over:
@@ -133,7 +178,7 @@ func (v *visit) showTaskResult(j *job) {
 	switch {
 	case over && j.err != nil:
 		r.State, r.Tone, r.Error = "Failed", "bad", capital(j.err.Error())
-		r.Headline, r.Links = "Another attempt skips the completed steps.", []link{{Text: "Try again", URL: t.retry}}
+		r.Headline, r.Links = "The task is not complete. Only the steps marked as done remain in effect.", []link{{Text: "Try again", URL: t.retry}}
 	case over:
 		r.State, r.Tone, r.Headline, r.Instructions = "Done", "good", cmp.Or(t.Done, "The task is complete."), t.instructions
 		if t.Page != "" {
