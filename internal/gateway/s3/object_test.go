@@ -282,5 +282,7 @@ func (w *world) unsupported() {
 	w.fails(s3err.NotImplemented, del, "?website", "")
 	w.fails(s3err.InvalidArgument, put, "k?partNumber=1", "other")
 	w.fails(s3err.InvalidArgument, put, "k?versionId=null", "other")
-	w.holds("k?v=2", "data")
+	for _, suffix := range []string{"v=2", "download", "iefix&v=2"} {
+		w.holds("k?"+suffix, "data")
+	}
 }

@@ -137,7 +137,8 @@ var parameters = setOf("versionId", "partNumber", "prefix", "delimiter", "marker
 
 // subresources are the query parameters that select an operation, even if they have a value.
 var subresources = func() map[string]bool {
-	set := setOf("analytics", "intelligent-tiering", "inventory", "metrics", "restore", "select", "session", "torrent")
+	set := setOf("abac", "analytics", "annotation", "intelligent-tiering", "inventory", "metadataConfiguration", "metadataTable", "metrics",
+		"restore", "select", "session", "torrent")
 	for _, routes := range []map[route]*operation{bucketRoutes, objectRoutes} {
 		for r := range routes {
 			set[r.subresource] = r.subresource != "" && !strings.HasSuffix(r.subresource, copySubresource)
@@ -201,16 +202,14 @@ func (r *request) copySourceHeader() []string {
 
 // subresource returns the query parameter that selects the operation, or "".
 //
-// Any unknown parameter counts, because "PUT ?unknown" must not overwrite the object. The exception
-// is a read with a value or a digit, such as "?v=2": web pages add those to defeat caches.
+// In a change, any unknown parameter counts, because "PUT ?unknown" must not overwrite the object. A read
+// ignores it, because web pages add suffixes such as "?v=2" or "?download" to links.
 func (r *request) subresource() (found string, err error) {
 	reads := r.in.Method == get || r.in.Method == head
-	for name, values := range r.query {
+	for name := range r.query {
 		switch {
 		case subresources[name]:
-		case name == "", parameters[name], sigv4.IsParameter(name), strings.HasPrefix(name, "x-"), strings.HasPrefix(name, "response-"):
-			continue
-		case reads && (values[0] != "" || strings.ContainsAny(name, "0123456789")):
+		case reads, name == "", parameters[name], sigv4.IsParameter(name), strings.HasPrefix(name, "x-"), strings.HasPrefix(name, "response-"):
 			continue
 		}
 		if found != "" {
