@@ -377,8 +377,8 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New(noQuorum)),
 			"first start the masters that are down, or add masters with `ashlar node add`")
 	case h.Kind == wire.HolderNode && slices.Contains(t.Nodes, h.Name) && !force:
-		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New("the node is still a member of the cluster, and revoking its certificate would disconnect it")),
-			"check the effect with `ashlar why --if-lost %s`, then run this command with --force", h.Name)
+		return nil, cmderr.NeedsForcef(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New("the node is still a member of the cluster, and revoking its certificate would disconnect it")),
+			"check the effect with `ashlar why --if-lost %s`", h.Name)
 	}
 	r := &Revocation{Name: h.String(), KnowsSecret: h.Administers() && !t.SecretRetired}
 	for _, k := range named {

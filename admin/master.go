@@ -68,5 +68,5 @@ func checkSpareMaster(st *ashlar.Status, name string) error {
 		return nil
 	}
 	err := fmt.Errorf("this would lower the running masters from %d to %d, so the metadata would lose a replica, and one failure would stop the cluster", len(running), len(running)-1)
-	return cmderr.Hintf(ashlar.E("remove master", ashlar.Busy, name, err), "add another master first with `ashlar node add NAME`, or add --force")
+	return cmderr.NeedsForcef(ashlar.E("remove master", ashlar.Busy, name, err), "add another master first with `ashlar node add NAME`")
 }

@@ -69,7 +69,7 @@ func (c *Conn) checkBackupsKept(ctx context.Context, keep int) error {
 		return err
 	}
 	err = ashlar.E("change metadata backups", ashlar.Busy, "", fmt.Errorf("keeping only %d would delete %d of the %d backups", keep, len(backups)-keep, len(backups)))
-	return cmderr.Hintf(err, "to allow that, add --force")
+	return cmderr.NeedsForce(err)
 }
 
 // BackUpMetadata stores a backup of the metadata now, and waits until its copies are verified. The

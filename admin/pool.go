@@ -70,7 +70,7 @@ func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update b
 		Labels: o.Labels, Relabel: update && o.Labels != nil,
 		RepairBytes: o.RepairBandwidth, RepairAfter: uint64(o.RepairAfter.Milliseconds()),
 	}
-	return c.wire().Do(ctx, &wire.ChangePool{SetPool: m, Force: o.Force, Provisional: o.Provisional}, nil)
+	return cmderr.FromRemote(c.wire().Do(ctx, &wire.ChangePool{SetPool: m, Force: o.Force, Provisional: o.Provisional}, nil))
 }
 
 // DeletePool deletes a pool. It fails with [ashlar.Busy] if the pool has volumes, images or files, even in
@@ -157,7 +157,7 @@ func (c *Conn) erasePoolTrash(ctx context.Context, st *ashlar.Status, pool strin
 	}
 	if len(names) > 0 && !force {
 		err := poolBusy(pool, "this would permanently erase from the trash: "+strings.Join(names, ", "))
-		return nil, cmderr.Hintf(err, "to allow that, add --force")
+		return nil, cmderr.NeedsForce(err)
 	}
 	for n := range erase {
 		if err := erase[n](); err != nil {

@@ -150,9 +150,9 @@ func (t *Trust) checkRetire(force bool) error {
 	case force || t.SecretRetired:
 		return nil
 	case len(t.Uncertified) > 0:
-		return cmderr.Hintf(busy("these nodes have no certificate: "+strings.Join(t.Uncertified, ", ")), "upgrade and start these nodes, or remove them; with --force they can no longer connect")
+		return cmderr.NeedsForcef(busy("these nodes have no certificate: "+strings.Join(t.Uncertified, ", ")), "upgrade and start these nodes, or remove them, or else they can no longer connect")
 	case len(t.BySecret) > 0:
-		return cmderr.Hintf(busy("these clients are still connected with the secret: "+strings.Join(t.BySecret, ", ")), "restart these clients with this release and a key from `ashlar key create`; with --force they can no longer connect")
+		return cmderr.NeedsForcef(busy("these clients are still connected with the secret: "+strings.Join(t.BySecret, ", ")), "restart these clients with this release and a key from `ashlar key create`, or else they can no longer connect")
 	}
 	return nil
 }

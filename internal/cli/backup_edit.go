@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // editTimeout is how long a command waits until a node starts to protect or delete a backup.
@@ -39,7 +40,7 @@ func newBackupDeleteCmd(g *global) *cobra.Command {
 			if e.Dependents {
 				what += " and all later backups of its chain"
 			}
-			return hintf(failf(ashlar.Conflict, "nothing was deleted: %s would be lost permanently", what), "to confirm, add --force")
+			return cmderr.NeedsForce(failf(ashlar.Conflict, "nothing was deleted: %s would be lost permanently", what))
 		}
 		return edit(c, a)
 	}

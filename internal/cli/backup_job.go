@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // storeCheckTimeout is how long "backup add" waits for a node to check the store. It outlasts the retries of a request.
@@ -300,8 +301,8 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 			err = usagef("no setting is given; see `ashlar backup set --help`")
 		}
 		if err == nil && !o.force && s.Keep >= s.Every && s.Every > 0 && s.KeepsLess(&old) {
-			return hintf(failf(ashlar.Conflict, "nothing was changed: job %s keeps its backups for %s, and at least the newest %d; it would permanently delete those beyond %s and the newest %d",
-				name, keepText(&old), old.Keep/old.Every, keepText(s), s.Keep/s.Every), "to confirm, add --force")
+			return cmderr.NeedsForce(failf(ashlar.Conflict, "nothing was changed: job %s keeps its backups for %s, and at least the newest %d; it would permanently delete those beyond %s and the newest %d",
+				name, keepText(&old), old.Keep/old.Every, keepText(s), s.Keep/s.Every))
 		}
 		if err == nil && secret != "" && s.IsS3() {
 			if err := g.checkPermanentKey(s.Config); err != nil {

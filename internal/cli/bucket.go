@@ -29,7 +29,7 @@ secret) from "ashlar key create --s3". "ashlar trust authority" prints the CA of
 the default HTTPS certificate.`,
 		`  ashlar bucket create backups main:/backups
   ashlar key create restic --s3 --bucket backups`,
-		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), g.weakens(newBucketSetCmd(g)), newBucketRetentionCmd(g), newBucketProxyCmd(g), newBucketRestoreCmd(g), newBucketRemoveCmd(g))
+		g.weakens(newBucketCreateCmd(g)), newBucketListCmd(g), newBucketInfoCmd(g), g.weakens(newBucketSetCmd(g)), newBucketRetentionCmd(g), newBucketProxyCmd(g), newBucketRestoreCmd(g), newBucketRemoveCmd(g))
 }
 
 func newBucketListCmd(g *global) *cobra.Command {

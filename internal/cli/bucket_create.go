@@ -3,7 +3,11 @@ package cli
 import (
 	"context"
 	"errors"
+	"io"
+	"io/fs"
+	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -11,6 +15,9 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 const retentionHelp = `--retention protects new S3 uploads against changes and deletion for a period.
@@ -20,6 +27,7 @@ compliance:30d or governance:1y. The modes are:
   governance  An S3 key can delete the object early if it created the bucket,
               has --bypass-governance, or a policy allows it.
   compliance  Nobody can delete the object early, not even an administrator.
+              A period of more than a year needs --force.
 `
 
 var retentionSyntax = regexp.MustCompile(`^(governance|compliance):([1-9][0-9]{0,5})([dy])$`)
@@ -54,6 +62,9 @@ func newBucketCreateCmd(g *global) *cobra.Command {
 mounted volume. Files that are already in the directory become objects. A
 missing directory is created, with the owner and group of its parent. If you
 rename the directory later, the bucket serves it under its new path.
+
+A bucket inside another bucket hides its files from the outer bucket. If the
+directory has files, this needs --force.
 
 A new directory gets the mode 0700, so that other users cannot read the objects
 on a mount, over NFS or over SMB. This does not restrict S3 keys or public
@@ -130,6 +141,9 @@ func runBucketCreate(ctx context.Context, g *global, a *admin.Conn, name string,
 	if _, err := a.Volume(ctx, o.Volume); err != nil {
 		return err
 	}
+	if err := g.confirmNewBucket(ctx, a, name, o); err != nil {
+		return err
+	}
 	b, err := a.CreateBucket(ctx, name, o)
 	if errors.Is(err, ashlar.Exist) {
 		return hintf(err, "choose another name, or run `ashlar bucket info %s` to see the existing bucket", name)
@@ -152,6 +166,43 @@ func runBucketCreate(ctx context.Context, g *global, a *admin.Conn, name string,
 	}
 	g.sayf("next: create a key with `ashlar key create NAME --s3 --bucket %s`", name)
 	return nil
+}
+
+// confirmNewBucket refuses a bucket with a long lock, or one that hides objects of another bucket, unless it is forced.
+func (g *global) confirmNewBucket(ctx context.Context, a *admin.Conn, name string, o admin.BucketOptions) error {
+	others, err := a.Buckets(ctx)
+	if err != nil || slices.ContainsFunc(others, func(b admin.BucketInfo) bool { return b.Name == name }) { // the creation refuses a taken name
+		return err
+	}
+	hidden, err := g.hiddenObjects(ctx, others, o.Volume, path.Join("/", o.Path))
+	if err != nil {
+		return err
+	}
+	b := &admin.BucketInfo{Bucket: admin.Bucket{Name: name}, ObjectLock: o.ObjectLock, Retention: o.Retention}
+	return g.confirm(append(hidden, weakening.ObjectLock(&admin.BucketInfo{}, b)...))
+}
+
+// hiddenObjects returns the effect of a new bucket in a directory on the other buckets.
+func (g *global) hiddenObjects(ctx context.Context, others []admin.BucketInfo, volume, dir string) (e weakening.Effects, err error) {
+	if e = weakening.NestedBucket(others, volume, dir, false); len(e) == 0 {
+		return nil, nil
+	}
+	err = g.at(ctx, volume+":"+dir, func(v *client.Volume, r remote) error {
+		d, err := v.Open(r.name)
+		if err != nil {
+			return err
+		}
+		defer d.Close()
+		if entries, err := d.(fs.ReadDirFile).ReadDir(1); len(entries) == 0 {
+			return err
+		}
+		e = weakening.NestedBucket(others, volume, dir, true)
+		return nil
+	})
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return e, err
 }
 
 func newBucketRemoveCmd(g *global) *cobra.Command {
@@ -211,9 +262,9 @@ func runBucketRemove(ctx context.Context, g *global, a *admin.Conn, name string,
 // removeBucket removes a bucket with a progress bar, and explains a refusal.
 func removeBucket(ctx context.Context, g *global, a *admin.Conn, b *admin.BucketInfo, force bool) error {
 	entries := func(b *admin.BucketInfo) uint64 { return b.Versions + b.Unmapped + b.Uploads }
-	refusal := hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: some of its data exists only in S3 and would be lost "+
+	refusal := cmderr.NeedsForcef(failf(ashlar.NotEmpty, "cannot remove bucket %s: some of its data exists only in S3 and would be lost "+
 		"(old versions and delete markers: %d; objects whose keys are not valid file paths: %d; unfinished uploads: %d)", b.Name, b.Versions, b.Unmapped, b.Uploads),
-		"copy the data that you need over S3, then add --force to delete it")
+		"first copy the data that you need over S3")
 	if b.Uploads > 0 && !force { // the masters abort them, as Amazon S3 does
 		return refusal
 	}

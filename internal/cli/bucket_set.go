@@ -140,7 +140,7 @@ func runBucketSet(ctx context.Context, g *global, a *admin.Conn, name string, o 
 	}
 	now := *b
 	if edit(&now.Bucket); change.Lock != nil {
-		now.Retention = *change.Lock
+		now.ObjectLock, now.Retention = true, *change.Lock
 	}
 	if err := g.confirm(weakening.Bucket(b, &now).WithoutGrants()); err != nil {
 		return err

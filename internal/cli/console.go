@@ -99,7 +99,11 @@ func (g *global) changeAccess(ctx context.Context, fn func(context.Context, acce
 	return g.admin(func(c *admin.Conn) error {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		done, err := fn(ctx, c)
+		var store access.Store = c
+		if g.asks() {
+			store = checked(c, access.Read, func(was, now *access.State) error { return g.confirm(weakening.ConsoleLockout(was, now)) })
+		}
+		done, err := fn(ctx, store)
 		if errors.Is(err, ashlar.NotExist) {
 			return hintf(err, "`ashlar console user list` lists the users, and `ashlar console status` lists the current logins")
 		}

@@ -9,15 +9,21 @@ import (
 type grant struct {
 	role   access.Role
 	effect console.Effect
+	// consequence is what the form makes the user confirm: see console.Command.Consequence.
+	consequence string
 }
 
 var (
-	shows    = grant{access.Viewer, console.Reads}
-	confides = grant{access.Admin, console.Reads}
-	operates = grant{access.Operator, console.Changes} // it loses nothing, and lets nobody in
-	changes  = grant{access.Admin, console.Changes}
-	destroys = grant{access.Admin, console.Destroys}
+	shows    = grant{role: access.Viewer, effect: console.Reads}
+	confides = grant{role: access.Admin, effect: console.Reads}
+	operates = grant{role: access.Operator, effect: console.Changes} // it loses nothing, and lets nobody in
+	changes  = grant{role: access.Admin, effect: console.Changes}
+	destroys = takes("cannot be undone")
+	asks     = takes("") // the command says what it would take away, and needs a confirmation for it
 )
+
+// takes is the grant of a command that takes something away without asking.
+func takes(consequence string) grant { return grant{access.Admin, console.Destroys, consequence} }
 
 // offer is how the console has a command.
 type offer struct {
@@ -31,8 +37,10 @@ type offer struct {
 	silent bool                      // the masters make no event of it, so the console does
 	check  func(args []string) error // refuses arguments that only a terminal accepts
 
-	undoable bool // see console.Command.Undoable
 }
+
+// confirmingFlags are no fields of a form. The console adds them when the user has answered a command's question.
+var confirmingFlags = []string{"force", "yes", "shrink", "bucket-settings"}
 
 const bearerToken = "bearer token, if the server requires one"
 
@@ -58,7 +66,7 @@ var offers = map[string]offer{
 	"address import": {grant: changes},
 	"address list":   {grant: shows},
 	"address move":   {grant: operates, flags: "auto"},
-	"address remove": {grant: changes},
+	"address remove": {grant: takes("disconnects the clients of the address")},
 	"address set":    {grant: changes, flags: "pool failback"},
 
 	"alert add heartbeat": {grant: changes, flags: "name every ca-file", secret: bearerToken},
@@ -75,44 +83,44 @@ var offers = map[string]offer{
 	"alert unsilence":     {grant: operates},
 
 	"backup add":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
-	"backup delete":    {grant: destroys, flags: "dependents force"},
+	"backup delete":    {grant: asks, flags: "dependents"},
 	"backup ls":        {grant: confides, args: "JOB", flags: "source backup path key-file recursive"},
 	"backup protect":   {grant: changes},
 	"backup remove":    {grant: destroys},
 	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "source backup path versions key-file resume"},
 	"backup run":       {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
-	"backup set":       {grant: changes, flags: backupFlagNames + " force", secret: "S3 secret key, only with an access key"},
+	"backup set":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
 	"backup status":    {grant: shows, flags: "uncovered"},
 	"backup unprotect": {grant: destroys},
 
 	"bucket create": {grant: changes, flags: "versioning object-lock retention public-read acls block-public-access location"},
 	"bucket info":   {grant: shows},
 	"bucket list":   {grant: shows},
-	"bucket remove": {grant: destroys, flags: "force"},
-	"bucket set":    {grant: changes, flags: "versioning object-lock retention public-read acls block-public-access location policy-file remove-policy force"},
+	"bucket remove": {grant: takes("ends all S3 access to the bucket, and deletes its rules")},
+	"bucket set":    {grant: changes, flags: "versioning object-lock retention public-read acls block-public-access location policy-file remove-policy"},
 
-	"bucket proxy set":        {grant: changes, flags: "force"},
+	"bucket proxy set":        {grant: changes},
 	"bucket proxy status":     {grant: shows},
 	"bucket restore":          {grant: changes, flags: "name"},
-	"bucket retention set":    {grant: changes, flags: "force"},
+	"bucket retention set":    {grant: changes},
 	"bucket retention status": {grant: shows},
 
 	"config export": {grant: confides},
 
 	"console logout":      {grant: changes, silent: true},
-	"console read-only":   {grant: changes, flags: "force"},
+	"console read-only":   {grant: changes},
 	"console status":      {grant: confides},
 	"console user add":    {grant: changes, flags: "role", secret: "password"},
 	"console user list":   {grant: confides},
 	"console user remove": {grant: changes},
-	"console user set":    {grant: changes, flags: "role force", secret: "new password, if it changes"},
+	"console user set":    {grant: changes, flags: "role", secret: "new password, if it changes"},
 
-	"disk accept":  {grant: destroys, flags: "force discard-newer"},
+	"disk accept":  {grant: destroys, flags: "discard-newer"},
 	"disk add":     {grant: changes, flags: "labels system-disk"},
 	"disk drain":   {grant: operates},
 	"disk info":    {grant: shows},
 	"disk list":    {grant: shows},
-	"disk remove":  {grant: destroys, flags: "force"},
+	"disk remove":  {grant: asks, flags: "force"},
 	"disk replace": {grant: changes, flags: "labels system-disk"},
 	"disk scrub":   {grant: operates},
 	"disk set":     {grant: changes, flags: "labels"},
@@ -121,35 +129,35 @@ var offers = map[string]offer{
 	"dns add":    {grant: changes, flags: "at pool policy ttl"},
 	"dns list":   {grant: shows},
 	"dns set":    {grant: changes, flags: "at pool policy ttl"},
-	"dns remove": {grant: changes},
+	"dns remove": {grant: takes("stops the answers for the name")},
 
-	"encryption recovery-key": {grant: changes, flags: "force"},
-	"encryption require":      {grant: changes, flags: "force"},
+	"encryption recovery-key": {grant: changes},
+	"encryption require":      {grant: changes},
 	"encryption status":       {grant: shows},
 
-	"events": {grant: shows, flags: "since kind key after"},
+	"events": {grant: shows, flags: "since kind key user after"},
 
-	"export add":              {grant: changes, flags: exportFlagNames + " force"},
-	"export set":              {grant: changes, flags: exportFlagNames + " force"},
+	"export add":              {grant: changes, flags: exportFlagNames},
+	"export set":              {grant: changes, flags: exportFlagNames},
 	"export clients":          {grant: shows},
 	"export evict":            {grant: destroys},
-	"export import":           {grant: changes, flags: "map resolve allow-nested manage-gids force"},
+	"export import":           {grant: changes, flags: "map resolve allow-nested manage-gids"},
 	"export keytab list":      {grant: shows},
 	"export keytab remove":    {grant: destroys},
 	"export keytab set":       {grant: changes},
 	"export list":             {grant: shows},
 	"export principal add":    {grant: changes},
 	"export principal list":   {grant: shows},
-	"export principal remove": {grant: changes},
-	"export principal set":    {grant: changes, flags: "force"},
-	"export remove":           {grant: changes, flags: "to force"},
+	"export principal remove": {grant: takes("takes the user ID away from the principal")},
+	"export principal set":    {grant: changes},
+	"export remove":           {grant: takes("disconnects the clients of the export"), flags: "to"},
 
 	"fs chmod":    {grant: changes, flags: "recursive", silent: true},
 	"fs chown":    {grant: changes, flags: "recursive", silent: true},
 	"fs ls":       {grant: confides, flags: "snapshot"},
 	"fs mkdir":    {grant: changes, flags: "parents owner mode", silent: true},
-	"fs rm":       {grant: destroys, flags: "recursive force only-dir", silent: true},
-	"fs snapshot": {grant: changes, flags: "replace force", silent: true},
+	"fs rm":       {grant: destroys, flags: "recursive only-dir", silent: true},
+	"fs snapshot": {grant: changes, flags: "replace", silent: true},
 
 	"gateway drain":   {grant: operates},
 	"gateway info":    {grant: shows},
@@ -158,45 +166,45 @@ var offers = map[string]offer{
 
 	"image clone":             {grant: changes},
 	"image create":            {grant: changes, flags: "size block-size"},
-	"image delete":            {grant: destroys, flags: "force"},
+	"image delete":            {grant: asks},
 	"image flatten":           {grant: changes},
 	"image info":              {grant: shows, noFile: true},
 	"image limit":             {grant: changes, flags: "iops bandwidth burst"},
 	"image list":              {grant: shows},
 	"image own":               {grant: operates, noFile: true, flags: "auto"},
 	"image rename":            {grant: changes},
-	"image resize":            {grant: changes, flags: "shrink"},
+	"image resize":            {grant: changes},
 	"image snapshot create":   {grant: operates, noFile: true, args: "IMAGE...", flags: "name", needed: "name"},
-	"image snapshot delete":   {grant: destroys, flags: "force"},
+	"image snapshot delete":   {grant: asks},
 	"image snapshot list":     {grant: shows, noFile: true},
-	"image snapshot rollback": {grant: destroys, flags: "force"},
+	"image snapshot rollback": {grant: asks},
 
 	"key create": {grant: changes, flags: keyFlagNames, secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},
-	"key revoke": {grant: destroys, flags: "force unlisted"},
-	"key set":    {grant: changes, flags: "owner expires bucket read-only data-only from uid gid create-in bypass-governance inherit clear force"},
+	"key revoke": {grant: takes("locks out the clients of the key permanently"), flags: "unlisted"},
+	"key set":    {grant: changes, flags: "owner expires bucket read-only data-only from uid gid create-in bypass-governance inherit clear"},
 
 	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 
-	"lost accept":      {grant: destroys, flags: "use-older discard-older yes"},
+	"lost accept":      {grant: asks, flags: "use-older discard-older"},
 	"lost acknowledge": {grant: destroys, flags: "all"},
 	"lost blocks":      {grant: confides},
-	"lost forget":      {grant: destroys, flags: "force"},
-	"lost salvage":     {grant: destroys, flags: "yes"},
+	"lost forget":      {grant: destroys},
+	"lost salvage":     {grant: asks},
 	"lost history":     {grant: shows},
 	"lost list":        {grant: confides, fixed: map[string]string{"limit": "1000"}},
 
 	"metadata backup":          {grant: operates},
-	"metadata release-cleanup": {grant: destroys, flags: "force"},
+	"metadata release-cleanup": {grant: asks},
 	"metadata list":            {grant: shows},
-	"metadata set":             {grant: changes, flags: "interval keep force"},
+	"metadata set":             {grant: changes, flags: "interval keep"},
 	"metadata status":          {grant: shows},
 
 	"node add":     {grant: changes, flags: "learner"},
 	"node drain":   {grant: operates},
 	"node info":    {grant: shows},
 	"node list":    {grant: shows},
-	"node remove":  {grant: destroys, flags: "role force"},
+	"node remove":  {grant: destroys, flags: "role"},
 	"node token":   {grant: changes, flags: "valid"},
 	"node undrain": {grant: operates},
 
@@ -205,10 +213,10 @@ var offers = map[string]offer{
 	"pool unassign":    {grant: changes},
 
 	"pool create": {grant: changes, flags: poolFlagNames},
-	"pool delete": {grant: destroys, flags: "force"},
+	"pool delete": {grant: asks},
 	"pool info":   {grant: shows},
 	"pool list":   {grant: shows},
-	"pool set":    {grant: changes, flags: poolFlagNames + " force"},
+	"pool set":    {grant: changes, flags: poolFlagNames},
 
 	"quota get":    {grant: confides},
 	"quota list":   {grant: shows},
@@ -226,12 +234,12 @@ var offers = map[string]offer{
 	"scrub status": {grant: shows},
 
 	"share add":    {grant: changes, flags: shareFlagNames},
-	"share set":    {grant: changes, flags: shareFlagNames + " path clear force"},
-	"share import": {grant: changes, flags: "map force"},
+	"share set":    {grant: changes, flags: shareFlagNames + " path clear"},
+	"share import": {grant: changes, flags: "map"},
 	"share list":   {grant: shows},
-	"share remove": {grant: changes},
+	"share remove": {grant: takes("disconnects the clients of the share")},
 
-	"smb disable":          {grant: changes},
+	"smb disable":          {grant: takes("disconnects all SMB clients")},
 	"smb enable":           {grant: changes, flags: "name workgroup"},
 	"smb privilege grant":  {grant: changes, args: "NAME [PRIVILEGE]..."},
 	"smb privilege list":   {grant: shows},
@@ -240,38 +248,38 @@ var offers = map[string]offer{
 	"smb user add":         {grant: changes, flags: "create-account", secret: "password"},
 	"smb user list":        {grant: shows},
 	"smb user set":         {grant: changes, flags: "create-account", secret: "password"},
-	"smb user remove":      {grant: changes},
+	"smb user remove":      {grant: takes("removes the user from all shares, and deletes the password")},
 
 	"snapshot create":          {grant: operates},
-	"snapshot delete":          {grant: destroys, flags: "force"},
+	"snapshot delete":          {grant: asks},
 	"snapshot list":            {grant: shows, flags: "space"},
-	"snapshot restore":         {grant: destroys, flags: "to overwrite force"},
-	"snapshot rollback":        {grant: destroys, flags: "save-as force bucket-settings", undoable: true},
-	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace force"},
+	"snapshot restore":         {grant: destroys, flags: "to overwrite"},
+	"snapshot rollback":        {grant: asks, flags: "save-as"},
+	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace"},
 	"snapshot schedule list":   {grant: shows},
-	"snapshot schedule remove": {grant: destroys, flags: "delete-snapshots force"},
+	"snapshot schedule remove": {grant: asks, flags: "delete-snapshots"},
 
 	"target account add":    {grant: changes, secret: "secret"},
 	"target account bind":   {grant: changes, flags: "outgoing"},
 	"target account delete": {grant: destroys},
 	"target account list":   {grant: shows},
 	"target account set":    {grant: changes, secret: "secret"},
-	"target account unbind": {grant: changes, flags: "outgoing force"},
-	"target acl allow":      {grant: changes, flags: "force"},
-	"target acl deny":       {grant: changes},
-	"target apply":          {grant: changes, flags: "force"},
+	"target account unbind": {grant: changes, flags: "outgoing"},
+	"target acl allow":      {grant: changes},
+	"target acl deny":       {grant: asks},
+	"target apply":          {grant: changes},
 	"target client-config":  {grant: shows},
 	"target create":         {grant: changes, flags: "lun allow id " + targetFlagNames},
-	"target delete":         {grant: destroys, flags: "force"},
-	"target import":         {grant: changes, flags: "force"},
+	"target delete":         {grant: asks},
+	"target import":         {grant: changes},
 	"target info":           {grant: shows},
 	"target list":           {grant: shows},
-	"target lun add":        {grant: changes, flags: "lun " + lunFlagNames + " force"},
-	"target lun remove":     {grant: changes},
-	"target lun set":        {grant: changes, flags: lunFlagNames + " force"},
+	"target lun add":        {grant: changes, flags: "lun " + lunFlagNames},
+	"target lun remove":     {grant: asks},
+	"target lun set":        {grant: changes, flags: lunFlagNames},
 	"target portal add":     {grant: changes},
 	"target portal list":    {grant: shows},
-	"target portal remove":  {grant: changes},
+	"target portal remove":  {grant: takes("disconnects the initiators that use the portal")},
 	"target session close":  {grant: changes},
 	"target session list":   {grant: shows},
 	"target set":            {grant: changes, flags: targetFlagNames},
@@ -281,18 +289,18 @@ var offers = map[string]offer{
 
 	"tier flush":  {grant: operates},
 	"tier off":    {grant: changes},
-	"tier set":    {grant: changes, flags: "code labels after compress force"},
+	"tier set":    {grant: changes, flags: "code labels after compress"},
 	"tier status": {grant: shows},
 
-	"trash empty":   {grant: destroys, flags: "since until image volume id force"},
+	"trash empty":   {grant: asks, flags: "since until image volume id"},
 	"trash list":    {grant: confides, flags: "since until images volumes", fixed: map[string]string{"limit": "200"}},
 	"trash restore": {grant: changes, flags: "since until image volume id to all"},
-	"trash set":     {grant: changes, flags: "keep images force"},
+	"trash set":     {grant: changes, flags: "keep images"},
 	"trash status":  {grant: shows},
 
 	"trust authority":     {grant: shows},
-	"trust encrypt":       {grant: changes, flags: "force"},
-	"trust retire-secret": {grant: destroys, flags: "force"},
+	"trust encrypt":       {grant: changes},
+	"trust retire-secret": {grant: destroys},
 	"trust rotate":        {grant: destroys, flags: "force"},
 	"trust status":        {grant: shows},
 
@@ -302,7 +310,7 @@ var offers = map[string]offer{
 	"usage": {grant: confides, args: "[PATH]", flags: "by pool limit refresh"},
 
 	"volume create": {grant: changes, flags: "pool uid gid mode snapdir inherit " + layoutFlagNames},
-	"volume delete": {grant: destroys, flags: "force"},
+	"volume delete": {grant: asks},
 	"volume info":   {grant: shows},
 	"volume list":   {grant: shows},
 	"volume set":    {grant: changes, flags: "rename pool snapdir inherit " + layoutFlagNames},

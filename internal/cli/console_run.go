@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // consoleCommands implements console.Commands by offers.
@@ -32,7 +33,7 @@ func describeOffers() map[string]*console.Command {
 		long, _, _ := strings.Cut(c.Long, "\n\n"+exits())
 		d := &console.Command{
 			Name: name, Short: c.Short, Long: long, Example: strings.ReplaceAll(strings.TrimSpace(c.Example), "\n  ", "\n"),
-			Role: o.role, Effect: o.effect, Undoable: o.undoable, Secret: o.secret, Edits: editors[name].current != nil,
+			Role: o.role, Effect: o.effect, Consequence: o.consequence, Secret: o.secret, Edits: editors[name].current != nil,
 		}
 		usage, _, _ := strings.Cut(strings.TrimPrefix(c.Use, c.Name()), " --")
 		for word := range strings.FieldsSeq(cmp.Or(o.args, usage)) {
@@ -91,7 +92,7 @@ func flagField(c *cobra.Command, flag *pflag.Flag) console.Field {
 	_, f.Help = pflag.UnquoteUsage(flag)
 	_, f.List = flag.Value.(pflag.SliceValue)
 	switch set := c.Name() == "set" || c.Name() == "edit"; { // which leaves as it is what it is not told
-	case flag.Value.Type() == "bool" && (set && flag.Name != "force" || flag.DefValue == "true"):
+	case flag.Value.Type() == "bool" && (set || flag.DefValue == "true"):
 		f.Choices = []string{"true", "false"}
 	case flag.Value.Type() == "bool":
 		f.Switch = true
@@ -118,14 +119,14 @@ func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*glob
 		return nil, nil, err
 	}
 	for name, values := range flags {
-		if !slices.Contains(strings.Fields(o.flags), name) {
+		if !slices.Contains(strings.Fields(o.flags), name) && !slices.Contains(confirmingFlags, name) {
 			return nil, nil, usagef("the flag --%s is not available in the console", name)
 		}
 		for _, v := range values {
 			if v == `""` { // a field that is left empty is not given
 				v = ""
 			}
-			err = errors.Join(err, c.Flags().Set(name, v))
+			err = errors.Join(err, flagError(c.Flags().Set(name, v)))
 		}
 	}
 	for name, v := range o.fixed {
@@ -163,7 +164,7 @@ func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *conso
 		err = cmp.Or(c.ValidateArgs(call.Args), c.ValidateRequiredFlags(), c.ValidateFlagGroups(), checkEdited(call, c))
 	}
 	if err != nil {
-		return err
+		return failureOf(err, call.Files)
 	}
 	c.SetContext(ctx)
 	err = c.RunE(c, call.Args)
@@ -173,14 +174,16 @@ func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *conso
 	if err == nil {
 		return nil
 	}
-	return errors.New(withoutSecrets(errorWithAdvice(err), call.Files))
+	return failureOf(err, call.Files)
 }
 
-func errorWithAdvice(err error) string {
-	if next(err) == "" {
-		return printableError(err)
+// failureOf converts the error of a command, without the secrets of its uploaded files.
+func failureOf(err error, files map[string][]byte) *console.Failure {
+	f := &console.Failure{Text: withoutSecrets(printableError(err), files), Next: withoutSecrets(next(err), files), Missing: exitOf(err) == exitNotFound}
+	if u, ok := errors.AsType[*cmderr.Unconfirmed](err); ok {
+		f.Confirm = &console.Confirmation{Advice: withoutSecrets(u.Advice, files), Flags: u.Flags}
 	}
-	return printableError(err) + "\nNext: " + next(err)
+	return f
 }
 
 // fileSecret finds the secrets of a keepalived.conf, also in malformed lines. It ignores very short

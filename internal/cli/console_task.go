@@ -57,7 +57,7 @@ func taskError(err error) error {
 	if _, ok := errors.AsType[*console.AnswerError](err); ok || err == nil {
 		return err
 	}
-	return errors.New(errorWithAdvice(err))
+	return failureOf(err, nil)
 }
 
 // wrongf returns an error that the console shows at the question with a key.
@@ -173,6 +173,8 @@ func (t *task) lstat(ctx context.Context, r remote) (fi fs.FileInfo, err error) 
 	err = t.g.at(ctx, r.text, func(v *client.Volume, r remote) (err error) {
 		if fi, err = v.Lstat(r.name); errors.Is(err, fs.ErrNotExist) {
 			return nil
+		} else if cause, ok := errors.AsType[*fs.PathError](err); ok {
+			return fmt.Errorf("cannot use %s: %w", r.text, cause.Err)
 		}
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 
@@ -48,6 +49,9 @@ func (t *task) planBucket(ctx context.Context) error {
 		return err
 	}
 	fi, err := t.lstat(ctx, dir)
+	if err == nil && old == nil {
+		err = t.checkOutsideBuckets(ctx, dir)
+	}
 	switch {
 	case err != nil:
 		return wrongIf("folder", err)
@@ -66,6 +70,21 @@ func (t *task) planBucket(ctx context.Context) error {
 		return t.s3Instructions(ctx, name, printed), nil
 	}
 	return nil
+}
+
+// checkOutsideBuckets fails if a bucket in a directory would hide objects of another bucket.
+func (t *task) checkOutsideBuckets(ctx context.Context, dir remote) error {
+	return t.g.admin(func(a *admin.Conn) error {
+		others, err := a.Buckets(ctx)
+		if err != nil {
+			return err
+		}
+		hidden, err := t.g.hiddenObjects(ctx, others, dir.volume, path.Join("/", dir.name))
+		if hidden = hidden.WithoutNotices(); len(hidden) > 0 {
+			return fmt.Errorf("with a bucket in this folder, %s; choose another folder, or use New bucket on the page S3 buckets", hidden[0].Text)
+		}
+		return err
+	})
 }
 
 // existingBucket returns the bucket with a name, or nil. It fails if the name of the key is in use.

@@ -56,7 +56,6 @@ var notOffered = map[string][]string{
 	"is the opposite of --data-only":    {"key set --configure"},
 	"would show stored secrets":         {"config export --secrets"},
 	"is for a cluster without a leader": {"node force-quorum"},
-	"is another name for --force":       {"snapshot delete --yes", "snapshot rollback --yes"},
 }
 
 func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {
@@ -80,7 +79,7 @@ func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {
 			t.Errorf("%q is more than its RunE", name)
 		}
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-			has := slices.Contains(strings.Fields(o.flags), f.Name) || o.fixed[f.Name] != ""
+			has := slices.Contains(strings.Fields(o.flags), f.Name) || o.fixed[f.Name] != "" || slices.Contains(confirmingFlags, f.Name)
 			if ok && has == (slices.Contains(out, "--"+f.Name) || slices.Contains(out, name+" --"+f.Name)) {
 				t.Errorf("%q: --%s belongs into one of offers and notOffered", name, f.Name)
 			}
@@ -362,13 +361,5 @@ func BenchmarkConsole(b *testing.B) {
 				b.Errorf("%v, the bar is %v", took, bar)
 			}
 		})
-	}
-}
-
-func TestTheConsoleCallsOnlyAVolumeRollbackUndoable(t *testing.T) {
-	for name, c := range offered() {
-		if c.Undoable != (name == "snapshot rollback") {
-			t.Errorf("%s: Undoable is %v", name, c.Undoable)
-		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newDiskCmd(g *global) *cobra.Command {
@@ -331,8 +332,8 @@ func refuseOlderDisk(ctx context.Context, conn *admin.Conn, id ashlar.DiskID) er
 	if err != nil {
 		return err
 	}
-	return hintf(failf(ashlar.Conflict, "accepting disk %d permanently loses the writes that it lacks, in %s", id, count(len(plan.Groups), "placement group")),
-		"`ashlar lost list` lists the affected files; to accept the loss, add --force")
+	return cmderr.NeedsForcef(failf(ashlar.Conflict, "accepting disk %d permanently loses the writes that it lacks, in %s", id, count(len(plan.Groups), "placement group")),
+		"`ashlar lost list` lists the affected files")
 }
 
 type diskRemoveOptions struct {

@@ -51,6 +51,8 @@ type environment interface {
 	browses(console.File) bool
 	// hidesFileNames reports whether the user's role in the console may not see the names of files.
 	hidesFileNames() bool
+	// asks reports whether a person can still be asked about an effect that needs no --force.
+	asks() bool
 	// completeFlag sets the shell completion of a flag.
 	completeFlag(c *cobra.Command, flag string, f cobra.CompletionFunc)
 }

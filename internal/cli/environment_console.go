@@ -148,6 +148,8 @@ func (e *consoleEnv) browses(f console.File) bool {
 
 func (e *consoleEnv) hidesFileNames() bool { return !e.call.SeesFiles }
 
+func (e *consoleEnv) asks() bool { return e.call.Asks }
+
 // completeFlag does nothing. Cobra keeps a completion function forever, and with it the command
 // tree. A node builds a tree for each command that it runs, so it would leak them.
 func (*consoleEnv) completeFlag(*cobra.Command, string, cobra.CompletionFunc) {}

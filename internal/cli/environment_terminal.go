@@ -170,3 +170,5 @@ func (e terminalEnv) userName() string {
 	}
 	return cmp.Or(os.Getenv("SUDO_USER"), name) + "@" + host
 }
+
+func (terminalEnv) asks() bool { return false }

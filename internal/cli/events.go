@@ -18,7 +18,7 @@ import (
 
 type eventsOptions struct {
 	admin.EventQuery
-	since string
+	since, user string
 }
 
 func newEventsCmd(g *global) *cobra.Command {
@@ -44,6 +44,7 @@ per line.
 	f.StringVar(&o.since, "since", "", `show events newer than an age (30m, 12h, 7d) or a time ("2026-12-24 18:00")`)
 	f.Uint64Var(&o.After, "after", 0, "show events after this event number (-json prints the numbers)")
 	f.StringVar(&o.Key, "key", "", "show changes made with this key: a key name or ID, node:NAME, or secret")
+	f.StringVar(&o.user, "user", "", "show changes made by this console user")
 	f.StringSliceVar(&o.Kinds, "kind", nil, "show only these kinds of event, such as volume,image,node")
 	f.BoolVarP(&o.Follow, "follow", "f", false, "keep running and print new events as they occur")
 	g.completeFlag(c, "kind", cobra.FixedCompletions(admin.EventKinds(), cobra.ShellCompDirectiveNoFileComp))
@@ -104,6 +105,7 @@ func runEvents(ctx context.Context, g *global, o eventsOptions) error {
 			case q.Follow && ctx.Err() != nil:
 				return nil
 			case err != nil:
+			case o.user != "" && !console.MadeBy(&e, o.user):
 			case !g.json:
 				_, err = fmt.Fprintln(g.Out, eventText(&e))
 			case q.Follow:

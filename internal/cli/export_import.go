@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/exportfs"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 type exportImportOptions struct {
@@ -119,7 +120,7 @@ func runExportImport(ctx context.Context, g *global, file string, o *exportImpor
 			if err := g.confirm(weakening.Exports(was, now)); err != nil || g.force {
 				return err
 			}
-			return hintf(checkRulesKept(was, now), "change it with `ashlar export set`, or add --force to replace its rules")
+			return cmderr.NeedsForcef(checkRulesKept(was, now), "the import would replace its rules; to edit them instead, use `ashlar export set`")
 		}), all...)
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"slices"
@@ -194,4 +195,24 @@ func (v listValue) Set(s string) error {
 		}
 	}
 	return nil
+}
+
+// flagError rewords the error of a flag's value, for which package pflag would quote Go's parsers.
+func flagError(err error) error {
+	invalid, ok := errors.AsType[*pflag.InvalidValueError](err)
+	if !ok {
+		return err
+	}
+	cause, kind := invalid.Unwrap().Error(), strings.TrimSuffix(invalid.GetFlag().Value.Type(), "Slice")
+	switch {
+	case errors.Is(err, strconv.ErrRange):
+		cause = "the number is too large"
+	case errors.Is(err, strconv.ErrSyntax):
+		cause = cmp.Or(map[string]string{"bool": "must be true or false", "float64": "must be a number", "int": "must be a whole number"}[kind], "must be a whole number, 0 or more")
+	case strings.HasPrefix(cause, "time: "):
+		cause = "must be a time with a unit, such as 30s, 5m or 2h"
+	case errors.As(err, new(*csv.ParseError)):
+		cause = "must be a list with commas between its values, and without quotes inside a value"
+	}
+	return usagef("invalid --%s %q: %s", invalid.GetFlag().Name, invalid.GetValue(), cause)
 }

@@ -11,14 +11,26 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// weakens gives --force to a command that can weaken a restriction. The command passes the effects to confirm.
+// weakens gives --force to a command that can weaken a restriction or take something away. The command passes the effects to confirm.
 func (g *global) weakens(c *cobra.Command) *cobra.Command {
-	c.Flags().BoolVar(&g.force, "force", false, "allow a change that weakens a restriction")
+	c.Flags().BoolVar(&g.force, "force", false, "allow a change that weakens a restriction or takes something away")
 	return c
 }
 
-// confirm refuses a change with effects, unless the command has --force.
-func (g *global) confirm(e weakening.Effects) error { return e.Confirm(g.force) }
+// confirm refuses a change with effects, unless the command has --force. Only the console asks about notices.
+func (g *global) confirm(e weakening.Effects) error {
+	if !g.asks() {
+		e = e.WithoutNotices()
+	}
+	return e.Confirm(g.force)
+}
+
+// noticef lets the console ask about one effect. It does nothing in a terminal.
+func (g *global) noticef(format string, a ...any) error {
+	var e weakening.Effects
+	e.Noticef(format, a...)
+	return g.confirm(e)
+}
 
 // errTaken is the error of an add command for an object that exists with other settings. setCommand changes the object.
 func errTaken(object string, changes []settingChange, setCommand string) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/tools/copytree"
 )
 
@@ -145,7 +146,7 @@ func (o *snapshotOptions) replaceFile(ctx context.Context, g *global, v *client.
 	case o.force:
 		return v.Restore(dst.name, src.name)
 	}
-	return hintf(failf(ashlar.Conflict, "nothing was replaced: the contents of %s would be lost permanently: %s", dst.text, printableError(err)), "to allow that, add --force")
+	return cmderr.NeedsForce(failf(ashlar.Conflict, "nothing was replaced: the contents of %s would be lost permanently: %s", dst.text, printableError(err)))
 }
 
 // checkSnapshotDirectory fails if the directory that is to hold a snapshot is missing. For the snapshot

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newImageCmd(g *global) *cobra.Command {
@@ -276,7 +277,7 @@ Shrinking fails while Kubernetes has the image attached.
 			return g.images(c.Context(), func(cl *client.Client) error {
 				if !shrink {
 					if i, err := cl.Image(c.Context(), a[0]); err == nil && n < i.Size {
-						return hintf(usagef("cannot resize %s: its size is %s, so the data beyond %s would be lost", i.Path(), size(i.Size), size(n)), "add --shrink to discard that data")
+						return g.refuseShrink(c.Context(), i, n)
 					}
 				}
 				if err := cl.ResizeImage(c.Context(), a[0], n, shrink); err != nil {
@@ -289,6 +290,29 @@ Shrinking fails while Kubernetes has the image attached.
 	}
 	c.Flags().BoolVar(&shrink, "shrink", false, "allow a smaller size, and discard the data beyond it")
 	return c
+}
+
+// refuseShrink returns the error that says what a smaller size would take away, and from which hosts.
+func (g *global) refuseShrink(ctx context.Context, i *client.ImageInfo, to uint64) error {
+	advice := "shrink the file system in the image first"
+	_ = g.onTargets(ctx, func(ctx context.Context, c configured) error { // the refusal stands without the hosts
+		all, err := c.Read(ctx)
+		if err != nil {
+			return err
+		}
+		sessions, err := c.TargetSessions(ctx)
+		for _, s := range sessions {
+			t, _ := all.Find(s.Target)
+			if t != nil && slices.ContainsFunc(t.LUNs, func(l admin.LUN) bool { return l.Source == i.Path() }) && !strings.Contains(advice, s.Initiator+" ") {
+				advice = "the host " + s.Initiator + " is logged in to its target; " + advice
+			}
+		}
+		return err
+	})
+	return &cmderr.Unconfirmed{
+		Err:    usagef("cannot resize %s: its size is %s, so the data beyond %s would be lost", i.Path(), size(i.Size), size(to)),
+		Advice: advice, Flags: []string{"shrink"},
+	}
 }
 
 func newImageRenameCmd(g *global) *cobra.Command {
@@ -332,13 +356,13 @@ deletion is permanent and needs --force. The space is freed in the background.
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.images(c.Context(), func(cl *client.Client) error {
 				if !force {
-					if err := checkImageIsKept(c.Context(), cl, a[0]); err != nil {
+					if err := g.checkImageIsKept(c.Context(), cl, a[0]); err != nil {
 						return err
 					}
 				}
 				err := cl.DeleteImage(c.Context(), a[0], force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
-					err = hintf(err, "add --force to delete the image together with its snapshots")
+					err = cmderr.NeedsForcef(err, "deleting the image also deletes its snapshots")
 				}
 				if err != nil {
 					return err
@@ -354,18 +378,20 @@ deletion is permanent and needs --force. The space is freed in the background.
 }
 
 // checkImageIsKept fails if the trash would not keep a deleted image.
-func checkImageIsKept(ctx context.Context, cl *client.Client, name string) error {
+func (g *global) checkImageIsKept(ctx context.Context, cl *client.Client, name string) error {
 	i, err := cl.Image(ctx, name)
 	if errors.Is(err, ashlar.NotExist) { // the deletion reports it, and cleans up after an interrupted one
 		return nil
 	} else if err != nil {
 		return err
 	}
-	if retention, err := imageTrashRetention(ctx, cl, i.Pool); err != nil || retention > 0 {
+	switch retention, err := imageTrashRetention(ctx, cl, i.Pool); {
+	case err != nil || retention > 0 && len(i.Snapshots) > 0: // the deletion asks about the snapshots
 		return err
+	case retention > 0:
+		return g.noticef("image %s (%s) is deleted, and the trash keeps it for %s", i.Path(), size(i.Size), trashRetentionText(retention))
 	}
-	return hintf(usagef("this permanently deletes image %s (%s, snapshots: %d), because the trash of its pool is off", i.Path(), size(i.Size), len(i.Snapshots)),
-		"to confirm: ashlar image delete %s --force", name)
+	return cmderr.NeedsForce(usagef("this permanently deletes image %s (%s, snapshots: %d), because the trash of its pool is off", i.Path(), size(i.Size), len(i.Snapshots)))
 }
 
 // imageTrashRetention returns how many seconds the trash of a pool keeps images.

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newImageSnapshotCmd(g *global) *cobra.Command {
@@ -141,8 +142,7 @@ background.
 					if err != nil {
 						return err
 					}
-					return hintf(usagef("this permanently deletes snapshot %s@%s, taken at %s; the trash does not keep snapshots", i.Path(), s.Name, s.Created.Local().Format(time.DateTime)),
-						"to confirm: ashlar image snapshot delete %s --force", a[0])
+					return cmderr.NeedsForce(usagef("this permanently deletes snapshot %s@%s, taken at %s; the trash does not keep snapshots", i.Path(), s.Name, s.Created.Local().Format(time.DateTime)))
 				}
 				if err := cl.DeleteImageSnapshot(c.Context(), a[0]); err != nil {
 					return err
@@ -206,8 +206,7 @@ func runImageRollback(ctx context.Context, g *global, cl *client.Client, name st
 		kept = "the trash keeps the replaced contents for " + trashRetentionText(retention) + ", unless the pool is short of space"
 	}
 	if !force {
-		return hintf(usagef("this undoes all writes and resizes of image %s since %s; %s", i.Path(), s.Created.Local().Format(time.DateTime), kept),
-			"to confirm: ashlar image snapshot rollback %s --force", name)
+		return cmderr.NeedsForce(usagef("this undoes all writes and resizes of image %s since %s; %s", i.Path(), s.Created.Local().Format(time.DateTime), kept))
 	}
 	if err := cl.RollbackImage(ctx, name); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newLostCmd(g *global) *cobra.Command {
@@ -306,6 +307,6 @@ func checkNoShardsOfLoss(ctx context.Context, conn *admin.Conn, id uint32) error
 	if err != nil || len(st.Tiers) == 0 || !loss.Accepted || givenUp == 0 {
 		return err
 	}
-	return hintf(failf(ashlar.Conflict, "forgetting loss %d permanently deletes the cold tier's shards of its %s", id, count(givenUp, "placement group")),
-		"first recover the encoded data with `ashlar inspect rebuild`; then add --force")
+	return cmderr.NeedsForcef(failf(ashlar.Conflict, "forgetting loss %d permanently deletes the cold tier's shards of its %s", id, count(givenUp, "placement group")),
+		"first recover the encoded data with `ashlar inspect rebuild`")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 type lostAcceptOptions struct {
@@ -147,7 +148,7 @@ func (o lostAcceptOptions) refuse(g *global, plan *ashlar.Loss, undecided bool) 
 	case o.discardOlder:
 		command += " --discard-older"
 	}
-	return hintf(err, "if the disks are permanently lost: %s --yes", command)
+	return hintf(&cmderr.Unconfirmed{Err: err, Advice: "continue only if the disks are permanently lost", Flags: []string{"yes"}}, "if the disks are permanently lost: %s --yes", command)
 }
 
 // lossPreview is the number of files that are shown when a loss is accepted.

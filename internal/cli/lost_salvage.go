@@ -54,8 +54,10 @@ func (g *global) salvage(ctx context.Context, conn *admin.Conn, names []string, 
 		result.Unreadable += f.Unreadable
 	}
 	if !yes {
-		return cmderr.Hintf(failf(ashlar.Conflict, "nothing was changed: %d unreadable blocks would get bytes that may be damaged, outdated or zeros", result.Unreadable),
-			"restore the files from a backup if you have one; otherwise repeat the command with --yes")
+		return &cmderr.Unconfirmed{
+			Err:    failf(ashlar.Conflict, "nothing was changed: %d unreadable blocks would get bytes that may be damaged, outdated or zeros", result.Unreadable),
+			Advice: "restore the files from a backup if you have one", Flags: []string{"yes"},
+		}
 	}
 	if result.Salvaged, err = conn.Salvage(ctx, inodesOf(files)); err != nil {
 		return err

@@ -118,7 +118,7 @@ the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 		if c.HasSubCommands() && c.Flags().NArg() > 0 { // the flag is one of a command that was misspelt
 			return noCommand(c, c.Flags().Args())
 		}
-		return usagef("%v; see `%s --help`", err, c.CommandPath())
+		return usagef("%v; see `%s --help`", flagError(err), c.CommandPath())
 	})
 	root.PersistentFlags().StringVar(&g.cluster, "cluster", "", "cluster to use: a client file, or master addresses as host:port,host:port")
 	root.PersistentFlags().BoolVar(&g.json, "json", false, "print the output as JSON (-json also works)")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // changeKinds are the kinds of change in the order in which they are printed.
@@ -236,6 +237,6 @@ func releaseCleanup(ctx context.Context, conn *admin.Conn, force bool) error {
 	if err != nil || st.MetadataBackup == nil || !st.MetadataBackup.CleanupHeld {
 		return err
 	}
-	return hintf(failf(ashlar.Conflict, "releasing the cleanup permanently deletes the data that the restore has matched to deleted files, and the expired entries of the trash"),
-		"check the files that `ashlar metadata changes` lists, and the trash; then add --force")
+	return cmderr.NeedsForcef(failf(ashlar.Conflict, "releasing the cleanup permanently deletes the data that the restore has matched to deleted files, and the expired entries of the trash"),
+		"first check the files that `ashlar metadata changes` lists, and the trash")
 }

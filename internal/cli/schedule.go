@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/schedule"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newScheduleCmd(g *global) *cobra.Command {
@@ -134,8 +135,8 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 		}
 		if o.replace && !o.force {
 			if lost, err := f.c.SnapshotsLostTo(ctx, s); err != nil || len(lost) > 0 {
-				return cmp.Or(err, hintf(failf(ashlar.Conflict, "nothing was changed: the new retention would permanently delete %s", scheduledText(lost)),
-					"`ashlar snapshot schedule list %s` shows the snapshots; add --force to confirm", name))
+				return cmp.Or(err, cmderr.NeedsForcef(failf(ashlar.Conflict, "nothing was changed: the new retention would permanently delete %s", scheduledText(lost)),
+					"`ashlar snapshot schedule list %s` shows the snapshots", name))
 			}
 		}
 		if s, err = f.c.AddSchedule(ctx, s, o.replace); errors.Is(err, ashlar.Exist) {
@@ -298,8 +299,8 @@ func refuseSnapshotDeletion(ctx context.Context, c *client.Client, name string) 
 		return scheduleHint(err)
 	}
 	have, _ := c.ScheduledSnapshots(ctx, s) // this fails for a renamed source
-	return hintf(failf(ashlar.Conflict, "nothing was changed: removing schedule %s would permanently delete %s", name, scheduledText(have)),
-		"add --force to confirm, or omit --delete-snapshots to keep them")
+	return cmderr.NeedsForcef(failf(ashlar.Conflict, "nothing was changed: removing schedule %s would permanently delete %s", name, scheduledText(have)),
+		"omit --delete-snapshots to keep them")
 }
 
 func scheduleHint(err error) error {

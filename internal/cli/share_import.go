@@ -131,7 +131,7 @@ func (g *global) confirmImportedShare(was, now *admin.Share) error {
 		return err
 	}
 	err := errTaken("share "+was.Name, changedSettings(shareSettings(was), shareSettings(now)), "share set")
-	return hintf(err, "change it with `ashlar share set`, or add --force to replace it")
+	return cmderr.NeedsForcef(err, "the import would replace it; to edit it instead, use `ashlar share set`")
 }
 
 // checkHomes returns the reason why the section [homes] cannot be imported. Most distributions ship the section

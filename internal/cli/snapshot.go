@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newSnapshotCmd(g *global) *cobra.Command {
@@ -273,8 +274,7 @@ the command deletes nothing.
 			}
 			if !force {
 				names := strings.Trim(fmt.Sprint(deleted), "[]")
-				return hintf(failf(ashlar.Conflict, "nothing was deleted: the file versions that exist only in %s would be lost permanently", names),
-					"to confirm: ashlar snapshot delete %s --force", names)
+				return cmderr.NeedsForce(failf(ashlar.Conflict, "nothing was deleted: the file versions that exist only in %s would be lost permanently", names))
 			}
 			for _, s := range deleted {
 				if err := g.onSnapshots(c.Context(), s.Volume, "image snapshot delete", func(v *client.Volume) error { return v.DeleteSnapshot(s) }); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 var changeMarks = map[string]string{client.ChangeAdded: "+", client.ChangeRemoved: "-", client.ChangeModified: "M", client.ChangeRenamed: "R"}
@@ -162,8 +163,8 @@ func (g *global) checkReplacedFilesAreKept(ctx context.Context, s client.VolumeS
 	if on, err := g.hasTrash(ctx, s.Volume); err != nil || on {
 		return err
 	}
-	return hintf(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the files that --overwrite replaces would be lost permanently", s.Volume),
-		"`ashlar snapshot diff %s` lists the changed files; turn the trash on with `ashlar trash set %s --keep 1d`, or add --force, which also restores wider permissions", s, s.Volume)
+	return cmderr.NeedsForcef(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the files that --overwrite replaces would be lost permanently", s.Volume),
+		"`ashlar snapshot diff %s` lists the changed files, whose earlier permissions would return too; to keep the files, run `ashlar trash set %s --keep 1d`", s, s.Volume)
 }
 
 func (g *global) hasTrash(ctx context.Context, volume string) (on bool, err error) {
@@ -248,15 +249,15 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 
 // explainWidening lists the files whose permissions keep a restore from overwriting them.
 func explainWidening(volume string, e *client.WideningError) error {
-	const next = "to restore these permissions too, add --force; to keep them, restore to another path with --to PATH, or restore only other paths"
+	const next = "to keep the current permissions, restore to another path with --to PATH, or restore only other paths"
 	if e.Started {
-		return hintf(fmt.Errorf("the restore is incomplete, because permissions have changed while it was running: %w", e), next)
+		return cmderr.NeedsForcef(fmt.Errorf("the restore is incomplete, because permissions have changed while it was running: %w", e), next)
 	}
 	effects := make(weakening.Effects, len(e.Files))
 	for i, f := range e.Files {
 		effects[i].Text = ashlar.Printable(volume+":"+path.Join("/", f.Path)) + ": " + f.Change
 	}
-	return hintf(effects.Confirm(false), next)
+	return cmderr.NeedsForcef(effects.Confirm(false), next)
 }
 
 // warnOfFiles prints a warning with a list of files, unless the list is empty.

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/buckets"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newVolumeSnapshotRollbackCmd(g *global) *cobra.Command {
@@ -117,13 +118,15 @@ func warnOfRemovedQuotas(g *global, v *client.Volume, volume string, before []cl
 
 // confirmRollback fails unless the flags confirm all that a rollback does.
 func confirmRollback(s client.VolumeSnapshot, risks []string, force, bucketSettings bool) error {
-	flags, also := "--force", ""
+	flags, also := []string{"force"}, ""
 	if len(risks) > 0 {
-		flags, also = "--force --bucket-settings", ", and can reopen revoked access, expire objects or end versioning ("+strings.Join(risks, "; ")+")"
+		flags, also = append(flags, "bucket-settings"), ", and can reopen revoked access, expire objects or end versioning ("+strings.Join(risks, "; ")+")"
 	}
 	if force && (bucketSettings || len(risks) == 0) {
 		return nil
 	}
-	return hintf(failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s%s", s.Volume, localTime(s.Created), also),
-		"`ashlar snapshot diff %s` lists the changed files; to confirm, stop the programs that use the volume and add %s", s, flags)
+	return &cmderr.Unconfirmed{
+		Err:    failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s%s", s.Volume, localTime(s.Created), also),
+		Advice: fmt.Sprintf("`ashlar snapshot diff %s` lists the changed files; first stop the programs that use the volume", s), Flags: flags,
+	}
 }

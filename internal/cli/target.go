@@ -44,7 +44,7 @@ type configured struct {
 	*admin.TargetStore
 	client *client.Client
 	// confirm can refuse a change that weakens a restriction. It is nil for tgtadm and tgt-admin, which must act like tgt.
-	confirm func(weakening.Effects) error
+	confirm func(weakening.Effects, weakening.Disruptions) error
 }
 
 func newConfigured(ctx context.Context, c *client.Client) (configured, error) {
@@ -81,7 +81,7 @@ func (c configured) confirmed(edit func(*admin.Targets) error) func(*admin.Targe
 // granting returns c for a command whose only purpose is to grant access.
 func (c configured) granting() configured {
 	confirm := c.confirm
-	c.confirm = func(e weakening.Effects) error { return confirm(e.WithoutGrants()) }
+	c.confirm = func(e weakening.Effects, d weakening.Disruptions) error { return confirm(e.WithoutGrants(), d) }
 	return c
 }
 
@@ -110,8 +110,8 @@ func (c configured) AllSessions(ctx context.Context) (all []ashlar.TargetSession
 	}
 	for _, g := range gateways {
 		if !g.Answers && slices.ContainsFunc(locks, func(l ashlar.LockStatus) bool { return l.Name == state.GatewayLocks+g.Name }) {
-			return nil, hintf(failf(ashlar.Busy, "cannot check for logged-in initiators: gateway %s does not respond, but may still serve them", g.Name),
-				"check that this machine can reach %s and try again, or add --force", g.Addr)
+			return nil, cmderr.NeedsForcef(failf(ashlar.Busy, "cannot check for logged-in initiators: gateway %s does not respond, but may still serve them", g.Name),
+				"check that this machine can reach %s, and try again", g.Addr)
 		}
 		all = append(all, g.Sessions...)
 	}
@@ -127,7 +127,15 @@ func (g *global) onTargets(ctx context.Context, fn func(context.Context, configu
 		if err != nil {
 			return err
 		}
-		s.confirm = g.confirm
+		s.confirm = func(e weakening.Effects, d weakening.Disruptions) error {
+			if g.force {
+				return nil
+			}
+			if !g.asks() { // a command that fences a host must not wait for the gateways
+				d = d.WithoutNotices()
+			}
+			return g.confirm(append(e, d.Effects(func() ([]ashlar.TargetSession, error) { return s.AllSessions(ctx) })...))
+		}
 		return targetHint(fn(ctx, s))
 	})
 }
@@ -427,11 +435,18 @@ func runTargetDelete(ctx context.Context, g *global, name string, force bool) er
 			if err != nil {
 				return err
 			}
+			var hosts []string
 			for _, s := range in {
-				if s.Target == t.Name {
-					return hintf(failf(ashlar.Busy, "cannot delete target %s: the initiator %s is logged in", t.Name, s.Initiator),
-						"log the initiator out first, or add --force")
+				if s.Target == t.Name && !slices.Contains(hosts, s.Initiator) {
+					hosts = append(hosts, s.Initiator)
 				}
+			}
+			if len(hosts) > 0 {
+				return cmderr.NeedsForcef(failf(ashlar.Busy, "cannot delete target %s: the initiator %s is logged in", t.Name, strings.Join(hosts, " is logged in, and ")),
+					"log each initiator out first")
+			}
+			if err := g.noticef("target %s is deleted with its rules, and no host can use its %s", t.Name, count(len(t.LUNs), "LUN")); err != nil {
+				return err
 			}
 		}
 		err = c.Change(ctx, func(all *admin.Targets) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 func newTargetACLCmd(g *global) *cobra.Command {
@@ -23,9 +24,10 @@ rule of each kind. This differs from tgt, which accepts an initiator that
 matches any rule.`,
 		`  ashlar target acl allow iqn.2026-01.com.example:disk1 10.0.0.0/8
   ashlar target acl allow 1 iqn.1993-08.org.debian:01:abcdef`,
-		g.weakens(newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules. The first name
-or address rule logs out initiators that do not match it. A range that
-contains an existing rule, such as ALL, needs --force.
+		g.weakens(newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules. To admit
+another host, use the kind of rule that the target already has. The first rule
+of the other kind locks out initiators that do not match it, and needs --force.
+So does a range that contains an existing rule, such as ALL.
 See "ashlar target acl --help".`,
 			func(t *admin.Target, rules []string) error { return allow(&t.ACL, rules) })),
 		newTargetACLChangeCmd(g, "deny", "remove allow rules from a target",
@@ -44,13 +46,18 @@ func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*adm
 			"  ashlar target acl " + verb + " 1 iqn.1993-08.org.debian:01:abcdef",
 		Args: args(2, -1), ValidArgsFunction: g.completeTargets,
 		RunE: func(c *cobra.Command, a []string) error {
-			var now admin.ACL
+			var was, now admin.ACL
 			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
+				confirm := s.confirm
+				s.confirm = func(e weakening.Effects, d weakening.Disruptions) error {
+					return confirm(append(weakening.NarrowedACL(a[0], &was, &now), e...), d)
+				}
 				err := s.granting().Change(ctx, func(all *admin.Targets) error {
 					t, err := all.Find(a[0])
 					if err != nil {
 						return err
 					}
+					was = t.ACL // only the lengths of its lists are used
 					err = change(t, a[1:])
 					now = t.ACL
 					return err

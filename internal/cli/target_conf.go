@@ -54,7 +54,7 @@ targets in it. Use - as FILE to read standard input. Targets that are not in the
 file stay unchanged, except for shared CHAP secrets. A target without
 initiator-address or initiator-name lines allows all initiators. Commands in the
 file are never executed. A change that weakens an ACL, CHAP or a read-only LUN
-needs --force.
+needs --force. So does removing or replacing a LUN while a host is logged in.
 
 If the file has an error, the command changes nothing. An unknown option counts
 as an error. To ignore unknown options, as tgt does, use "ashlar tgt-admin"

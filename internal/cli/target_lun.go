@@ -24,7 +24,7 @@ Initiators are notified when a LUN is added, changed or removed. They must log
 in again when the target gains its first or loses its last LUN with --allow.`,
 		`  ashlar target lun add iqn.2026-01.com.example:disk1 default/disk1
   ashlar target lun remove iqn.2026-01.com.example:disk1 1`,
-		g.weakens(newTargetLUNAddCmd(g)), g.weakens(newTargetLUNSetCmd(g)), newTargetLUNRemoveCmd(g))
+		g.weakens(newTargetLUNAddCmd(g)), g.weakens(newTargetLUNSetCmd(g)), g.weakens(newTargetLUNRemoveCmd(g)))
 }
 
 // lunOptions are the values of a logical unit.
@@ -177,7 +177,7 @@ func newTargetLUNSetCmd(g *global) *cobra.Command {
 		Use: "set TARGET LUN", Short: "change the settings of a LUN",
 		Long: `Changes the settings of a LUN, such as its I/O limits. Settings that you do not
 give stay unchanged. Making the LUN writable, or showing it to more initiators,
-needs --force.
+needs --force. So does a new block size or identity while a host is logged in.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun set iqn.2026-01.com.example:disk1 1 --read-only
@@ -209,6 +209,7 @@ func newTargetLUNRemoveCmd(g *global) *cobra.Command {
 		Use: "remove TARGET LUN", Short: "remove a LUN from a target",
 		Long: `Removes a LUN from an iSCSI target. The image or file behind it is kept.
 Commands in progress are aborted, so unmount the disk on the initiators first.
+While an initiator that sees the LUN is logged in, the command needs --force.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun remove iqn.2026-01.com.example:disk1 2

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newTrashCmd(g *global) *cobra.Command {
@@ -298,12 +299,14 @@ To keep such a file, restore one of its links first.
 
 // refuseTrashEmpty returns an error that says what emptying the trash would delete.
 func refuseTrashEmpty(ctx context.Context, conn *admin.Conn, s *trashSelection, a []string) error {
-	const refusal = "nothing was deleted: emptying the trash permanently deletes %s; check with `ashlar trash list %s`, then add --force"
+	refusal := func(what, listed string) error {
+		return cmderr.NeedsForcef(usagef("nothing was deleted: emptying the trash permanently deletes %s", what), "check with `ashlar trash list %s`", listed)
+	}
 	switch {
 	case s.volume != "":
-		return usagef(refusal, "the deleted volume "+s.volume+" with its files and snapshots", "--volumes")
+		return refusal("the deleted volume "+s.volume+" with its files and snapshots", "--volumes")
 	case s.image != "":
-		return usagef(refusal, "the deleted image "+s.image+" with its snapshots", "--images")
+		return refusal("the deleted image "+s.image+" with its snapshots", "--images")
 	}
 	f, err := s.filter(a[0])
 	if err != nil {
@@ -322,7 +325,7 @@ func refuseTrashEmpty(ctx context.Context, conn *admin.Conn, s *trashSelection, 
 	if s.id != 0 {
 		what = fmt.Sprintf("the entry %d and its contents, out of %s", s.id, what)
 	}
-	return usagef(refusal, what+", and can also delete their hard links elsewhere in the trash", shellQuoted(f.String()))
+	return refusal(what+", and can also delete their hard links elsewhere in the trash", shellQuoted(f.String()))
 }
 
 func runTrashEmpty(ctx context.Context, g *global, conn *admin.Conn, s *trashSelection, a []string) (err error) {
@@ -423,7 +426,7 @@ func runTrashSet(ctx context.Context, g *global, conn *admin.Conn, target trashR
 	}
 	for _, r := range trashRows(st) {
 		if r.name() == target.name() && r.Entries > 0 && retention.Seconds() < r.Retention && !force {
-			return usagef("the trash of %s has %s, and a shorter retention deletes the older ones permanently; add --force to confirm", r.name(), entriesText(r.Entries))
+			return cmderr.NeedsForce(usagef("the trash of %s has %s, and a shorter retention deletes the older ones permanently", r.name(), entriesText(r.Entries)))
 		}
 	}
 	if target.Volume != "" {

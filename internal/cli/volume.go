@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // layoutHelp explains the layout flags that "volume create" and "volume set" share.
@@ -327,7 +328,7 @@ The space is freed in the background.
 					if v.Snapdir == ashlar.SnapdirHidden {
 						list += " (which omits /.snapshots)"
 					}
-					err = hintf(err, "list its contents with %s, or add --force to delete the volume with %s", list, what)
+					err = cmderr.NeedsForcef(err, "this would delete the volume with %s; list its contents with %s", what, list)
 				}
 				if err != nil {
 					return err

@@ -202,7 +202,7 @@ func (k *kind[T]) review(ctx context.Context, r *review, have *T) error {
 		if err != nil {
 			return err
 		}
-		for _, e := range effects {
+		for _, e := range effects.WithoutNotices() {
 			r.change.NeedsForce = append(r.change.NeedsForce, e.Text)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
@@ -143,7 +144,13 @@ var targetKind = &kind[admin.Target]{
 		return nil
 	},
 	editTargets: putTarget,
-	weakens:     onUpdate(weakening.Target),
+	weakens: func(ctx context.Context, r *review, want, have *admin.Target) (weakening.Effects, error) {
+		if have == nil {
+			return nil, nil
+		}
+		hosts := weakening.TargetDisruptions(have, want).WithoutNotices().Effects(func() ([]ashlar.TargetSession, error) { return r.live.conn.TargetSessions(ctx) })
+		return append(weakening.Target(have, want), hosts...), nil
+	},
 }
 
 // sameUnit returns the unit of t that hosts know as the same disk or drive as l, or nil. t may be nil.

@@ -184,7 +184,7 @@ func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
 		if err != nil {
 			return err
 		}
-		r.bucketDirs = map[string]string{}
+		r.liveBuckets, r.bucketDirs = all, map[string]string{}
 		for _, other := range all {
 			r.bucketDirs[other.Source()] = other.Name
 		}
@@ -194,6 +194,15 @@ func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
 	}
 	if err := r.live.conn.CheckBucketDirectory(ctx, b.Volume, b.Path); err != nil {
 		return err
+	}
+	for _, hidden := range weakening.NestedBucket(r.liveBuckets, b.Volume, b.Path, true) {
+		used, err := r.hasFiles(ctx, directory{b.Volume, b.Path})
+		if err == nil && used {
+			err = r.risky(hidden.Text)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	_, err := r.claimDirectory(ctx, directory{b.Volume, b.Path})
 	if err == nil {

@@ -33,6 +33,7 @@ type planner struct {
 	imagePools     map[string]bool // the pools that get their volume for images
 	deletedImages  map[string]bool // by POOL/NAME; nil until it is read
 	schedules      []admin.Schedule
+	liveBuckets    []admin.BucketInfo  // read together with bucketDirs
 	bucketDirs     map[string]string   // the buckets by their VOLUME:/path
 	accessKeys     map[string]string   // the S3 keys by their access key
 	keyNames       map[string]bool     // the valid keys of all kinds

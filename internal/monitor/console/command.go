@@ -20,7 +20,7 @@ type Commands interface {
 	// Offers returns the known values for the fields of a command, by the name of the field. The call
 	// has a Status, and at most the first argument.
 	Offers(context.Context, Call) map[string]Offer
-	// Run runs a call, whoever may. What it fails with is for people.
+	// Run runs a call without checking the user's role. If the command fails, the error is a [*Failure].
 	Run(context.Context, Call, *Output) error
 	// Current returns the present values of the fields of a command that has Edits, by the name of the
 	// field. A list has one value on each line. It returns nil if the call names no existing object.
@@ -36,7 +36,7 @@ type Effect int
 const (
 	Reads Effect = iota
 	Changes
-	Destroys // it needs a confirmation, and cannot be undone unless Command.Undoable is set
+	Destroys // it takes away data or access
 )
 
 // Command describes one command.
@@ -46,7 +46,9 @@ type Command struct {
 	Example     string
 	Role        access.Role // the least that may run it
 	Effect      Effect
-	Undoable    bool // the effect is Destroys, but the command first saves the data that it replaces
+	// Consequence completes "this ...", which the user confirms in the form. It is empty if the command
+	// takes nothing away, or describes its own effect in a [Confirmation].
+	Consequence string
 	Edits       bool // its form opens with the current values of the object that it changes
 	Args, Flags []Field
 	Secret      string // what it reads from its input, such as "password"; "" if nothing
@@ -78,6 +80,8 @@ type Call struct {
 	By     string            // who wants it, for the event log; "" for what a page shows
 	// SeesFiles is set if the user may see the names of files.
 	SeesFiles bool
+	// Asks is set if the user can be asked about an effect that a script would not have to confirm.
+	Asks bool
 	// Was has the result of [Commands.Current] if the call comes from a form that showed it.
 	Was map[string]string
 	// Each, if set, receives the files of a listing instead of the output.
@@ -85,6 +89,28 @@ type Call struct {
 	// Status, if not nil, is taken for the leader's, and Gateways for what they answer.
 	Status   *wire.Status
 	Gateways []admin.GatewayInfo
+}
+
+// Failure is the error of a command.
+type Failure struct {
+	Text    string
+	Next    string        // the next step, in the words of a terminal; may be empty
+	Missing bool          // an object that the call names does not exist
+	Confirm *Confirmation // set if the command would run with the user's consent
+}
+
+// Error implements error.
+func (f *Failure) Error() string {
+	if f.Next == "" {
+		return f.Text
+	}
+	return f.Text + "\nNext: " + f.Next
+}
+
+// Confirmation is a command's request for consent to the effect that its [Failure] describes.
+type Confirmation struct {
+	Advice string   // what to check or do instead; may be empty
+	Flags  []string // that give the consent
 }
 
 // What is kept of the output of a command.

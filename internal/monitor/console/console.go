@@ -69,6 +69,8 @@ func New(ctx context.Context, conf Config) *Console {
 	mux.Handle("POST /task/{name}", c.signedIn((*visit).submitTask))
 	mux.Handle("POST "+keyPath, c.signedIn((*visit).setBackupKey))
 	mux.Handle("GET /result/{id}", c.signedIn((*visit).showResult))
+	mux.Handle("POST /result/{id}", c.signedIn((*visit).submitConfirmation))
+	mux.Handle("GET /banner", c.signedIn((*visit).showBanner))
 	mux.Handle("GET /", c.signedIn(func(v *visit) { v.refuse(http.StatusNotFound, "There is no such page.") }))
 	c.handler = http.NewCrossOriginProtection().Handler(mux)
 	return c

@@ -74,15 +74,6 @@ func TestANodeThatIsReadOnlyOnlyReads(t *testing.T) {
 	}
 }
 
-func TestAnUndoableCommandIsConfirmedWithoutCallingItPermanent(t *testing.T) {
-	for undoable, want := range map[bool]string{false: "cannot be undone", true: "replaces the current data"} {
-		_, err := new(visit).run(&form{Command: &Command{Effect: Destroys, Undoable: undoable}})
-		if err == nil || !strings.HasSuffix(err.Error(), want) {
-			t.Errorf("undoable %v: got %v", undoable, err)
-		}
-	}
-}
-
 func FuzzTheWayBackStaysInTheConsole(f *testing.F) {
 	for _, s := range []string{"/disks?q=a", "//example.com", `/\example.com`, "/\t/example.com", "https://example.com", "/.//example.com", "javascript:x", ""} {
 		f.Add(s)

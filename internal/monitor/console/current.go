@@ -46,12 +46,13 @@ func (v *visit) current(f *form) *current {
 	return now
 }
 
-// rowsOf returns the rows that begin with a name. That may lack the pool of an
+// rowsOf returns the rows that begin with a name, or have it as their ID. The name may lack the pool of an
 // image, or the network of an address.
 func rowsOf(t *table.Table, name string) (out [][]fact) {
+	id := max(t.Index("id"), 0)
 	for _, r := range t.Rows {
 		before, after, _ := strings.Cut(r[0].Text, "/")
-		if r[0].Text != name && before != name && after != name {
+		if r[0].Text != name && before != name && after != name && r[id].Text != name {
 			continue
 		}
 		var facts []fact
@@ -63,4 +64,17 @@ func rowsOf(t *table.Table, name string) (out [][]fact) {
 		out = append(out, facts)
 	}
 	return out
+}
+
+// nameChosen adds the object's name to the first field if a link has given only its ID.
+func (f *form) nameChosen() {
+	if f.Now == nil || len(f.Now.Rows) != 1 {
+		return
+	}
+	name, options := f.Now.Rows[0][0].Value, f.Inputs[0].Options
+	for i, o := range options {
+		if o.Chosen && o.Note == "" && !strings.Contains(name, o.Value) {
+			options[i].Note = name
+		}
+	}
 }

@@ -174,16 +174,11 @@ type form struct {
 	forScript   bool // console.js wants only the command and the current state, after each key
 }
 
-// Destroys tells whether the form has to be confirmed.
+// Destroys reports whether the form's button is marked as dangerous.
 func (f *form) Destroys() bool { return f.Effect == Destroys }
 
-// Consequence completes the sentence that the user confirms, which begins with "this".
-func (f *form) Consequence() string {
-	if f.Undoable {
-		return "replaces the current data"
-	}
-	return "cannot be undone"
-}
+// Explanation returns the error in the form's words.
+func (f *form) Explanation() []phrase { return explained(f.Error, f.fields()) }
 
 // Help returns the paragraphs of the command's help.
 func (f *form) Help() (out []part) {
@@ -235,7 +230,7 @@ func (v *visit) command() *Command {
 // form fills in that of a command. Nothing but its fields gets into the call.
 func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *form {
 	f := &form{Command: c, Path: formPath(c.Name), Back: within(values.Get("back")), sure: values.Has("sure")}
-	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: v.actor(v.who, v.r), Secret: values.Get("secret"), Files: files, SeesFiles: v.seesFiles()}
+	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: v.actor(v.who, v.r), Secret: values.Get("secret"), Files: files, SeesFiles: v.seesFiles(), Asks: true}
 	if f.call.Was = formerValues(c, values); f.call.Was != nil {
 		f.Was = values.Get(wasKey)
 	}
@@ -265,10 +260,9 @@ func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *fo
 		f.Inputs = append(f.Inputs, in)
 	}
 	var err error
-	if f.Text, err = v.conf.Commands.Text(f.call); err != nil {
+	if f.Text, err = v.commandLine(f.call); err != nil {
 		f.Error = err.Error()
 	}
-	f.Text = wire.Clip(f.Text, wire.EventTextMax) // as in the event log
 	return f
 }
 
@@ -278,6 +272,7 @@ func (v *visit) present(status int, f *form) {
 		v.offerChoices(f)
 	}
 	f.Now = v.current(f)
+	f.nameChosen()
 	v.show(status, "form", frame{Title: f.Name, Under: pageAt(f.Back), Detail: true, Body: f})
 }
 
@@ -303,28 +298,27 @@ func (v *visit) submit() {
 		f.forScript = values.Get("preview") == "script"
 		v.present(http.StatusOK, f)
 	default:
-		if id, err := v.run(f); err != nil {
+		j, err := v.once(submissionKey(v.r, values, files), func() (*job, error) { return v.run(f) })
+		if err == nil && j.over() && j.question() == nil && len(j.out.blocks) == 0 {
+			err = j.err // the user can correct it in the form
+		}
+		if err != nil {
 			f.Error = err.Error()
 			v.present(http.StatusUnprocessableEntity, f)
-		} else {
-			http.Redirect(v.w, v.r, "/result/"+id, http.StatusSeeOther)
+			return
 		}
+		http.Redirect(v.w, v.r, "/result/"+j.id, http.StatusSeeOther)
 	}
 }
 
-func (v *visit) run(f *form) (id string, err error) {
+func (v *visit) run(f *form) (*job, error) {
 	if f.missing != nil {
-		return "", f.missing
+		return nil, f.missing
 	}
-	if f.Destroys() && !f.sure {
-		return "", errors.New("nothing was done: tick the box to confirm that this action " + f.Consequence())
+	if f.Consequence != "" && !f.sure {
+		return nil, errors.New("nothing was done: tick the box to confirm that this " + f.Consequence)
 	}
-	if f.Effect != Reads {
-		if err := v.confirm(f.Command); err != nil {
-			return "", fmt.Errorf("nothing was done: %w", err)
-		}
-	}
-	return v.start(f)
+	return v.start(f.Command, f.call, f.Back)
 }
 
 // confirm asks the masters whether the visitor still may: this node may not have heard the latest.

@@ -3,10 +3,12 @@ package console
 import (
 	"context"
 	"crypto/rand"
-	"net/http"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const (
@@ -27,6 +29,8 @@ type job struct {
 	rights      *Command      // what it has required
 	sawFiles    bool          // its output may name files
 	task        *taskRun      // nil for a single command
+	call        Call          // of a single command; after its end, only while it awaits a confirmation
+	submission  string        // see visit.once
 	done        chan struct{} // then out and err may be read
 	out         Output
 	err         error
@@ -42,8 +46,9 @@ func (j *job) over() bool {
 }
 
 type jobs struct {
-	mu   sync.Mutex
-	list []*job // the oldest first
+	mu       sync.Mutex
+	list     []*job                   // the oldest first
+	starting map[string]chan struct{} // by submission; closed when its job was started or refused
 }
 
 func (js *jobs) add(j *job) error {
@@ -84,7 +89,7 @@ func (js *jobs) find(id, token string) *job {
 func (v *visit) launch(j *job, run func(context.Context) error) error {
 	c := v.Console
 	j.id, j.name, j.token, j.done = rand.Text(), v.who.Name, v.token(v.r), make(chan struct{})
-	j.sawFiles = v.seesFiles()
+	j.sawFiles, j.submission = v.seesFiles(), v.submission
 	if err := c.jobs.add(j); err != nil {
 		return err
 	}
@@ -117,48 +122,29 @@ func (c *Console) runCommand(ctx context.Context, call Call, text string, out *O
 	return err
 }
 
-// start runs the command of a form, and fails if that does so soon.
-func (v *visit) start(f *form) (string, error) {
-	j, c := &job{title: f.Name, text: f.Text, back: f.Back, rights: f.Command}, v.Console
-	if err := v.launch(j, func(ctx context.Context) error { return c.runCommand(ctx, f.call, j.text, &j.out) }); err != nil {
-		return "", err
-	}
-	if j.over() && j.err != nil && len(j.out.blocks) == 0 {
-		return "", j.err
-	}
-	return j.id, nil
-}
-
-// result is a job as it is shown.
-type result struct {
-	section
-	Tone tone
-	Back string
-}
-
-func (v *visit) showResult() {
-	j := v.jobs.find(v.r.PathValue("id"), v.token(v.r))
-	if j == nil {
-		v.refuse(http.StatusNotFound, "This result has expired, or the command ran on another node. The Events page lists all changes.")
-		return
-	}
-	if !v.who.Role.Includes(j.rights.Role) || j.sawFiles && !v.seesFiles() {
-		v.refuse(http.StatusForbidden, "Your role has changed, and no longer allows you to see this result.")
-		return
-	}
-	if j.task != nil {
-		v.showTaskResult(j)
-		return
-	}
-	r, over := &result{section{ID: "result", Title: "Running", Command: j.text}, "busy", j.back}, j.over()
-	if over {
-		r.Title, r.Tone = "Done", "good"
-		if j.err != nil {
-			r.Title, r.Tone, r.Error = "Failed", "bad", j.err.Error()
+// start runs a single command as a job.
+func (v *visit) start(command *Command, call Call, back string) (*job, error) {
+	if command.Effect != Reads {
+		if err := v.confirm(command); err != nil {
+			return nil, fmt.Errorf("nothing was done: %w", err)
 		}
-		v.fill(&r.section, &panel{title: "Result"}, &j.out)
-	} else {
-		r.Parts = []part{{Empty: "The command continues if you leave this page."}}
 	}
-	v.show(http.StatusOK, "result", frame{Title: j.title, Under: pageAt(j.back), Detail: true, Live: true, Reload: !over, Body: r})
+	text, err := v.commandLine(call)
+	if err != nil {
+		return nil, err
+	}
+	j, c := &job{title: command.Name, text: text, back: back, rights: command}, v.Console
+	return j, v.launch(j, func(ctx context.Context) error {
+		err := c.runCommand(ctx, call, text, &j.out)
+		if questionOf(err) != nil {
+			j.call = call
+		}
+		return err
+	})
+}
+
+// commandLine returns a call as the event log has it.
+func (c *Console) commandLine(call Call) (string, error) {
+	text, err := c.conf.Commands.Text(call)
+	return wire.Clip(text, wire.EventTextMax), err
 }

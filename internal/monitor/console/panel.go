@@ -57,6 +57,7 @@ type section struct {
 	Parts     []part
 	Error     string
 	Note      string
+	missing   bool // the command has not found the object that it names
 }
 
 // part has one of its fields.
@@ -116,6 +117,11 @@ func (v *visit) showPage(p *page) {
 		return
 	}
 	c.Sections = slices.DeleteFunc(c.Sections, func(s *section) bool { return s == nil })
+	if f.Detail && len(c.Sections) > 0 && c.Sections[0].missing {
+		f.Actions, f.Body = nil, f.Title+" does not exist. It may have been deleted or renamed."
+		v.show(http.StatusNotFound, "refusal", f)
+		return
+	}
 	f.Body = c
 	v.show(http.StatusOK, cmp.Or(p.template, "panels"), f)
 }
@@ -163,7 +169,8 @@ func (v *visit) section(p *panel) *section {
 	case errors.Is(err, errNoAnswer):
 		s.Parts = []part{{Empty: "Waiting for the cluster to respond."}}
 	case err != nil:
-		s.Error = err.Error()
+		f, _ := errors.AsType[*Failure](err)
+		s.Error, s.missing = err.Error(), f != nil && f.Missing
 	default:
 		if time.Since(at) > staleAfter || !v.led() && !at.After(v.knownAt.Add(fresh)) {
 			s.Note = "This information may be out of date. Last updated: " + at.Format(time.DateTime) + "."

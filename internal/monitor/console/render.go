@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"compress/gzip"
+	"crypto/rand"
 	"crypto/sha256"
 	"embed"
 	"fmt"
@@ -30,7 +31,7 @@ var files embed.FS
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"capital": capital, "escaped": ashlar.Escaped, "size": config.FormatSize, "tone": toneOf, "runbook": health.RunbookURL, "about": about,
-		"flags":   unbrokenFlags,
+		"flags": unbrokenFlags, "random": rand.Text,
 		"phrases": func(s string) []phrase { return phrases(s, inProse) },
 	}).ParseFS(files, "templates/*.html"))
 })
@@ -151,6 +152,9 @@ func (v *visit) show(status int, name string, f frame) {
 func (v *visit) refuse(status int, why string) {
 	v.show(status, "refusal", frame{Title: capital(strings.ToLower(http.StatusText(status))), Body: why})
 }
+
+// showBanner serves the cluster's health to a page whose contents do not update, such as a form.
+func (v *visit) showBanner() { v.show(http.StatusOK, "banner", frame{Title: v.query.Get("title")}) }
 
 // with returns the address of this page with one parameter changed, or without it.
 func (v *visit) with(name, value string) string {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/sys/forwarded"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -104,6 +105,8 @@ type visit struct {
 	query  url.Values
 	who    access.Login
 	*sight // nil before look
+
+	submission string // identifies the form that it has sent; see once
 }
 
 func (c *Console) signedIn(serve func(*visit)) http.Handler {
@@ -114,11 +117,7 @@ func (c *Console) signedIn(serve func(*visit)) http.Handler {
 			return
 		}
 		if !ok {
-			to := "/sign-in"
-			if r.Method == http.MethodGet && r.URL.RequestURI() != "/" {
-				to += "?back=" + url.QueryEscape(r.URL.RequestURI())
-			}
-			http.Redirect(w, r, to, http.StatusSeeOther)
+			c.toSignIn(w, r)
 			return
 		}
 		admit(r)
@@ -126,9 +125,27 @@ func (c *Console) signedIn(serve func(*visit)) http.Handler {
 	})
 }
 
+// toSignIn sends a visitor without a login to the sign-in page, which leads back to the requested page.
+func (c *Console) toSignIn(w http.ResponseWriter, r *http.Request) {
+	q := url.Values{}
+	if j := c.jobs.find(r.PathValue("id"), c.token(r)); j != nil { // another login cannot see the result
+		if q.Set("back", j.back); j.over() && j.err == nil {
+			q.Set("done", "1")
+		}
+	} else if r.Method == http.MethodGet && r.URL.RequestURI() != "/" {
+		q.Set("back", r.URL.RequestURI())
+	}
+	http.Redirect(w, r, strings.TrimSuffix("/sign-in?"+q.Encode(), "?"), http.StatusSeeOther)
+}
+
 // actor is a person as the event log has them.
 func (c *Console) actor(who access.Login, r *http.Request) string {
 	return fmt.Sprintf("console %s from %s", who.Name, c.clientAddr(r))
+}
+
+// MadeBy reports whether an event names a console user as its actor.
+func MadeBy(e *admin.Event, user string) bool {
+	return strings.HasPrefix(e.Host, "console "+user+" from ")
 }
 
 // within returns a path of the console, and "/" for what would lead a browser elsewhere.
@@ -142,11 +159,12 @@ func within(path string) string {
 // door is the page at which one signs in.
 type door struct {
 	Theme, Back, Link, Name, Error string
+	Done                           bool // a successful change has ended the visitor's login
 }
 
 // showSignIn does not use a link up: programs for mail and chat fetch those that they see.
 func (c *Console) showSignIn(w http.ResponseWriter, r *http.Request) {
-	c.render(w, r, http.StatusOK, "door", door{Theme: theme(r), Back: within(r.FormValue("back")), Link: r.FormValue("link")})
+	c.render(w, r, http.StatusOK, "door", door{Theme: theme(r), Back: within(r.FormValue("back")), Link: r.FormValue("link"), Done: r.FormValue("done") != ""})
 }
 
 func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {

@@ -77,8 +77,8 @@ func meterOf(percent int) *meter {
 	return m
 }
 
-// longText is from how many bytes on a cell may take several lines.
-const longText = 36
+// longText is the length above which a cell may break inside a word. Such a cell is at least as wide as a date.
+const longText = 18
 
 // grid filters and sorts a table as the URL says. By default the rows in the worst state come first.
 func (v *visit) grid(p *panel, id string, t *table.Table) *grid {

@@ -137,6 +137,14 @@ type taskForm struct {
 	request          *Request
 }
 
+// Explain returns an error in the form's words.
+func (f *taskForm) Explain(text string) []phrase {
+	if f.Questions == nil {
+		return explained(text, nil)
+	}
+	return explained(text, f.fields())
+}
+
 type taskInput struct {
 	Question
 	Value, Error string
@@ -169,7 +177,7 @@ func (v *visit) taskForm(ctx context.Context, values url.Values, files map[strin
 	}
 	questions, err := f.Ask(ctx, r)
 	if err != nil {
-		f.Error = capital(err.Error())
+		f.Error = err.Error()
 		return f
 	}
 	f.Questions, f.request, r.Answers = questions, r, questions.answers(values, v.r.Method == http.MethodPost)
@@ -221,7 +229,7 @@ func (v *visit) presentTask(f *taskForm, err error) {
 		status = http.StatusUnprocessableEntity
 	}
 	if err != nil {
-		f.Error = capital(err.Error())
+		f.Error = err.Error()
 		errors.As(err, &wrong)
 	}
 	if f.Questions != nil {
@@ -273,7 +281,7 @@ func (v *visit) submitTask() {
 		v.presentTask(f, nil)
 		return
 	}
-	j, err := v.startTask(ctx, f)
+	j, err := v.once(submissionKey(v.r, values, files), func() (*job, error) { return v.startTask(ctx, f) })
 	switch {
 	case err != nil:
 		v.presentTask(f, err)

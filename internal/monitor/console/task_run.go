@@ -177,7 +177,7 @@ func (v *visit) showTaskResult(j *job) {
 	r := &taskResult{State: "Running", Tone: "busy", Headline: "The task continues if you leave this page."}
 	switch {
 	case over && j.err != nil:
-		r.State, r.Tone, r.Error = "Failed", "bad", capital(j.err.Error())
+		r.State, r.Tone, r.Error = "Failed", "bad", j.err.Error()
 		r.Headline, r.Links = "The task is not complete. Only the steps marked as done remain in effect.", []link{{Text: "Try again", URL: t.retry}}
 	case over:
 		r.State, r.Tone, r.Headline, r.Instructions = "Done", "good", cmp.Or(t.Done, "The task is complete."), t.instructions

@@ -48,8 +48,8 @@ func unquoted(field string) string {
 	return field
 }
 
-// phrase is a part of a sentence: words, or a command with perhaps the address of its form.
-type phrase struct{ Words, Command, URL string }
+// phrase is a part of a sentence: words, followed by the label of a field, or by a command and the address of its form.
+type phrase struct{ Words, Field, Command, URL string }
 
 var (
 	// inProse finds commands in what commands print, inAdvice in what is to be done about a problem.

@@ -1,6 +1,9 @@
 package weakening
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -39,6 +42,25 @@ func EncryptionAtRest(was, now Encryption) (e Effects) {
 func DataEncryption(was, now bool) (e Effects) {
 	if was && !now {
 		e.Addf("file data travels unencrypted over the network")
+	}
+	return e
+}
+
+// ConsoleLockout reports a change after which only a terminal can administer the cluster.
+func ConsoleLockout(was, now *access.State) (e Effects) {
+	if !was.ReadOnly && now.ReadOnly {
+		e.Noticef("nobody can change anything in the console until you run `ashlar console read-only off --force` in a terminal")
+	}
+	for name := range was.Users {
+		if _, kept := now.Users[name]; !kept {
+			e.Noticef("the console user %s is deleted and signed out", name)
+		}
+	}
+	hasAdmin := func(s *access.State) bool {
+		return slices.ContainsFunc(slices.Collect(maps.Values(s.Users)), func(u access.User) bool { return u.Role == access.Admin })
+	}
+	if hasAdmin(was) && !hasAdmin(now) {
+		e.Noticef("no console user has the role admin any more, so an administrator needs a link from `ashlar console login` in a terminal")
 	}
 	return e
 }

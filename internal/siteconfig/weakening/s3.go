@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -45,6 +46,43 @@ func Bucket(was, now *admin.BucketInfo) (e Effects) {
 	a, b := was.Retention, now.Retention
 	if 365*b.Years+b.Days < 365*a.Years+a.Days || a.Mode == admin.RetentionCompliance && b.Mode != a.Mode {
 		e.Addf("changing the default retention from %s to %s protects new objects less", a.String(), b.String())
+	}
+	return append(e, ObjectLock(was, now)...)
+}
+
+// ObjectLock reports the changes of a bucket's object lock that nobody can undo. was is empty for a new bucket.
+func ObjectLock(was, now *admin.BucketInfo) (e Effects) {
+	if now.ObjectLock && !was.ObjectLock {
+		e.Noticef("object lock and versioning can never be turned off for bucket %s", now.Name)
+	}
+	days := func(r admin.Retention) uint32 {
+		if r.Mode != admin.RetentionCompliance {
+			return 0
+		}
+		return 365*r.Years + r.Days
+	}
+	if n := days(now.Retention); n > days(was.Retention) {
+		e.addf(Effect{Loss: true, Notice: n <= plainComplianceDays},
+			"with the retention %s, nobody can delete a new object of bucket %s or free its space for %d days, not even an administrator", now.Retention.String(), now.Name, n)
+	}
+	return e
+}
+
+// plainComplianceDays is the longest default retention in compliance mode that needs no --force.
+const plainComplianceDays = 366
+
+// NestedBucket reports that a new bucket takes its directory away from the bucket around it.
+func NestedBucket(others []admin.BucketInfo, volume, dir string, hasFiles bool) (e Effects) {
+	var outer *admin.BucketInfo
+	for i := range others {
+		b := &others[i]
+		if b.Volume == volume && b.Path != dir && strings.HasPrefix(dir, strings.TrimSuffix(b.Path, "/")+"/") && (outer == nil || len(b.Path) > len(outer.Path)) {
+			outer = b
+		}
+	}
+	if outer != nil {
+		prefix := strings.TrimPrefix(dir[len(outer.Path):], "/") + "/"
+		e.addf(Effect{Loss: true, Notice: !hasFiles}, "clients of bucket %s can no longer list, read or write its objects below %s", outer.Name, prefix)
 	}
 	return e
 }

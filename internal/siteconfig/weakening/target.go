@@ -98,7 +98,7 @@ func CHAP(name string, was, now Accounts) (e Effects) {
 }
 
 // WatchTargets records the restrictions of an iSCSI configuration. The result compares them with its later state.
-func WatchTargets(all *admin.Targets) func() Effects {
+func WatchTargets(all *admin.Targets) func() (Effects, Disruptions) {
 	discovery := func() Accounts {
 		in, out := all.DiscoveryAccounts()
 		return Accounts{slices.Clone(in), out}
@@ -115,13 +115,13 @@ func WatchTargets(all *admin.Targets) func() Effects {
 		}
 		was[t.Name] = &t
 	}
-	return func() Effects {
-		e := CHAP(admin.Discovery, wasDiscovery, discovery())
+	return func() (e Effects, d Disruptions) {
+		e = CHAP(admin.Discovery, wasDiscovery, discovery())
 		for _, t := range all.List {
 			if old := was[t.Name]; old != nil {
-				e = append(e, Target(old, t)...)
+				e, d = append(e, Target(old, t)...), append(d, TargetDisruptions(old, t)...)
 			}
 		}
-		return e
+		return e, d
 	}
 }

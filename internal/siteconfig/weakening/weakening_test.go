@@ -2,7 +2,9 @@ package weakening
 
 import (
 	"errors"
+	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -135,7 +137,50 @@ func TestWeakerTargetsAreFound(t *testing.T) {
 		}
 		effects := WatchTargets(&admin.Targets{List: []*admin.Target{x}})
 		c.change(x)
-		check(t, name, effects(), c.want)
+		e, _ := effects()
+		check(t, name, e, c.want)
+	}
+}
+
+func TestOnlyTheHostsThatAChangeAffectsAreNamed(t *testing.T) {
+	sessions := func() ([]ashlar.TargetSession, error) {
+		return []ashlar.TargetSession{
+			{Target: "t", Initiator: "iqn.a", Connections: []ashlar.TargetConnection{{From: "10.0.0.1:5"}}},
+			{Target: "t", Initiator: "iqn.b", Connections: []ashlar.TargetConnection{{From: "10.0.0.2:5"}}},
+			{Target: "other", Initiator: "iqn.c", Connections: []ashlar.TargetConnection{{From: "10.0.0.3:5"}}},
+		}, nil
+	}
+	for name, c := range map[string]struct {
+		change     func(*admin.Target)
+		hosts      string
+		needsForce bool
+	}{
+		"a limit":          {func(x *admin.Target) { x.LUNs[0].Limits.IOPS = 5 }, "", false},
+		"a new LUN":        {func(x *admin.Target) { x.LUNs = append(x.LUNs, admin.LUN{Number: 3, Source: "p/new"}) }, "", false},
+		"a removed LUN":    {func(x *admin.Target) { x.LUNs = x.LUNs[1:] }, "iqn.a iqn.b", true},
+		"a masked LUN":     {func(x *admin.Target) { x.LUNs = x.LUNs[:1] }, "iqn.b", true},
+		"another image":    {func(x *admin.Target) { x.LUNs[0].Source = "p/other" }, "iqn.a iqn.b", true},
+		"the block size":   {func(x *admin.Target) { x.LUNs[0].BlockSize = 4096 }, "iqn.a iqn.b", true},
+		"the serial":       {func(x *admin.Target) { x.LUNs[1].Serial = "1" }, "iqn.b", true},
+		"read-only":        {func(x *admin.Target) { x.LUNs[1].ReadOnly = true }, "iqn.b", false},
+		"a narrower range": {func(x *admin.Target) { x.ACL.Addresses = []string{"10.0.0.2"} }, "iqn.a", false},
+		"offline":          {func(x *admin.Target) { x.Offline = true }, "iqn.a iqn.b", false},
+	} {
+		x := &admin.Target{Name: "t", ACL: admin.ACL{Addresses: []string{"10.0.0.0/24"}}, LUNs: []admin.LUN{
+			{Number: 1, Source: "p/disk"}, {Number: 2, Source: "p/masked", ACL: admin.ACL{Initiators: []string{"iqn.b"}}},
+		}}
+		compare := WatchTargets(&admin.Targets{List: []*admin.Target{x}})
+		c.change(x)
+		_, d := compare()
+		e := d.Effects(sessions)
+		hosts := strings.Join(regexp.MustCompile(`iqn\.\w`).FindAllString(fmt.Sprint(e), -1), " ")
+		if needsForce := len(e.WithoutNotices()) > 0; hosts != c.hosts || needsForce != c.needsForce {
+			t.Errorf("%s: got %v", name, e)
+		}
+		unknown := d.Effects(func() ([]ashlar.TargetSession, error) { return nil, ashlar.Unreachable })
+		if (len(unknown) > 0) != (c.hosts != "") {
+			t.Errorf("%s, without an answer from the gateways: got %v", name, unknown)
+		}
 	}
 }
 
@@ -177,6 +222,6 @@ func TestWeakerBucketsAreFound(t *testing.T) {
 		now := was
 		change(&now)
 		check(t, name, Bucket(&was, &now), weaker)
-		check(t, "the reverse of "+name, Bucket(&now, &was), safe)
+		check(t, "the reverse of "+name, Bucket(&now, &was).WithoutNotices(), safe)
 	}
 }

@@ -7,7 +7,10 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"crypto/sha256"
+	"crypto/x509"
 	_ "embed" // axe
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -39,11 +42,16 @@ type Browser struct {
 }
 
 // Start starts a browser for one test, which fails if a script does, or a page breaks its own policy.
-// It reaches nothing but the loopback.
-func Start(t testing.TB) *Browser {
+// It reaches nothing but the loopback, and accepts the keys of the trusted certificates.
+func Start(t testing.TB, trusted ...*x509.Certificate) *Browser {
 	t.Helper()
+	var keys []string
+	for _, c := range trusted {
+		sum := sha256.Sum256(c.RawSubjectPublicKeyInfo)
+		keys = append(keys, base64.StdEncoding.EncodeToString(sum[:]))
+	}
 	ctx, end := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.NoSandbox, chromedp.DisableGPU, chromedp.WSURLReadTimeout(patience),
+		chromedp.NoSandbox, chromedp.DisableGPU, chromedp.WSURLReadTimeout(patience), chromedp.Flag("ignore-certificate-errors-spki-list", strings.Join(keys, ",")),
 		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	ctx, closeTab := chromedp.NewContext(ctx)
 	var wg sync.WaitGroup
@@ -208,5 +216,12 @@ func (b *Browser) Barriers() []string {
 	if b.Eval("document.documentElement.scrollWidth > innerWidth") == "true" {
 		found = append(found, "it is wider than the screen")
 	}
-	return found
+	return append(found, b.CutOff()...)
+}
+
+// CutOff describes each table that is wider than its place on the page.
+func (b *Browser) CutOff() []string {
+	b.t.Helper()
+	return run(b, chromedp.Evaluate[[]string](`[...document.querySelectorAll("table")].filter(e => e.offsetWidth > e.parentNode.clientWidth + 1).map(e =>
+		"the table " + e.ariaLabel + " needs " + e.offsetWidth + " pixels, but has " + e.parentNode.clientWidth)`))
 }

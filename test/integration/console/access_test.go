@@ -109,8 +109,7 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	alice.expect("/", "Repairing pool default: paused")
 	alice.send("/run/volume/delete", http.StatusForbidden, "requires the role admin", "arg1", "scratch", "sure", "on")
 
-	root.send("/run/volume/delete", http.StatusUnprocessableEntity, "confirm", "arg1", "scratch")
-	root.run("volume delete", "arg1", "scratch", "sure", "on")
+	root.run("volume delete", "arg1", "scratch")
 	if out := c.Ashlar("volume", "list"); strings.Contains(out, "scratch") || strings.Contains(out, "never") {
 		t.Errorf("the volumes are\n%s", out)
 	}
@@ -118,6 +117,7 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	root.run("target create", "arg1", target, "--lun", "vm", "--allow", "127.0.0.1\r\n127.0.0.2\r\n")
 	c.logged(`\[console \S+@\S+ from 127.0.0.1 ashlar target create \S+ --allow 127.0.0.1 --allow 127.0.0.2 --lun vm\]`)
 	c.Ashlar("fs", "cp", "doc.go", "main:/file")
+	root.send("/run/fs/rm", http.StatusUnprocessableEntity, "tick the box", "arg1", "main:/file")
 	root.run("fs rm", "arg1", "main:/file", "sure", "on")
 	c.logged(`ashlar fs rm main:/file`)
 
@@ -133,7 +133,7 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	c.Ashlar("key", "revoke", "laptop")
 	guest.expect("/", "No password?")
 
-	root.run("console read-only", "arg1", "on")
+	c.Ashlar("console", "read-only", "on")
 	root.expect("/", "· read-only")
 	root.send("/run/console/read-only", http.StatusForbidden, "is read-only", "arg1", "off")
 	root.run("why", "--if-lost", "n2")

@@ -67,7 +67,7 @@ type screen struct {
 	scheme        string
 }
 
-var screens = []screen{{"desk", 1440, 900, "light"}, {"phone", 360, 780, "dark"}, {"dark", 1440, 900, "dark"}}
+var screens = []screen{{"desk", 1280, 900, "light"}, {"phone", 360, 780, "dark"}, {"dark", 1440, 900, "dark"}}
 
 // inspect looks at the open page as a picture and as a screen reader does.
 func inspect(t *testing.T, b *browser.Browser, name string, on ...screen) {
@@ -87,9 +87,13 @@ func inspect(t *testing.T, b *browser.Browser, name string, on ...screen) {
 			t.Errorf("%s, %s: %.1f%% of the picture is light", name, s.name, 100*light)
 		}
 		if *pictures != "" {
-			check(t, os.WriteFile(filepath.Join(*pictures, strings.ReplaceAll(name, "/", "-")+"-"+s.name+".png"), picture, 0o644))
+			keepPicture(t, name+"-"+s.name, picture)
 		}
 	}
+}
+
+func keepPicture(t *testing.T, name string, picture []byte) {
+	check(t, os.WriteFile(filepath.Join(*pictures, strings.ReplaceAll(name, "/", "-")+".png"), picture, 0o644))
 }
 
 func lightPart(t *testing.T, picture []byte) float64 {

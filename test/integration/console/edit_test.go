@@ -61,14 +61,15 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 		}
 		u.fill(field(x.field), x.typed)
 		u.Await(fmt.Sprintf(`document.querySelector("#text").textContent === %q`, "ashlar "+x.want))
-		if slices.Contains([]string{"export/set", "bucket/proxy/set", "key/set", "console/user/set"}, x.command) { // these weaken a restriction
-			u.Press("[name='--force']", " ")
-		}
 		if x.command == "share/set" {
 			u.inspect("form/edit")
 			c.Ashlar("share", "set", "team", "--read-only") // by somebody else, while the form is open
 		}
-		u.submit()
+		if slices.Contains([]string{"export/set", "bucket/proxy/set", "key/set", "console/user/set"}, x.command) {
+			u.confirm("weaken a restriction")
+		} else {
+			u.submit()
+		}
 	}
 
 	c.mailTo(new(alerttest.Server))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -69,7 +70,7 @@ func ChangePool(tx Tx, m *wire.ChangePool) error {
 			return err
 		}
 		if effect := before.Reduction(p.redundancy()); effect != "" && !m.Force && inUse(tx, p.ID) {
-			return fail("set pool", ashlar.Busy, m.Name, effect+"; to allow that, add --force")
+			return fail("set pool", ashlar.Busy, m.Name, effect+cmderr.RemoteNeedsForce)
 		}
 	} else {
 		if len(v.Pools) >= wire.PoolsMax {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -177,7 +178,7 @@ func change(ctx context.Context, store Store, edit func(*State, edits) error) er
 		if len(docs) == 0 {
 			return nil
 		}
-		if err := store.PutDocuments(ctx, docs...); !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
+		if err := store.PutDocuments(ctx, docs...); !state.Raced(err) {
 			return err
 		}
 	}

@@ -2,14 +2,15 @@
 // command while one types, and reads charts under the pointer.
 
 const pollEvery = 600; // ms after an answer
+const bannerEvery = 2000; // the same, for a page that updates only its banner
 const patience = 8000; // ms for one
 
 const $ = selector => document.querySelector(selector);
 
-// ask fetches a page. Who was signed out goes to where they are sent.
-async function ask(url, options) {
+// ask fetches a page. If the login has ended, it opens the sign-in page, unless stay is set.
+async function ask(url, options, stay) {
   const response = await fetch(url, { ...options, signal: AbortSignal.timeout(patience) });
-  if (response.redirected) location.assign(response.url);
+  if (response.redirected && !stay) location.assign(response.url);
   if (response.status >= 500) throw new Error(response.statusText);
   if (response.redirected || response.status === 304) return {};
   return { page: new DOMParser().parseFromString(await response.text(), 'text/html'), tag: response.headers.get('ETag') };
@@ -37,12 +38,15 @@ function morph(old, fresh) {
 
 let shown = '', heard = new Date();
 
-async function update() {
-  const url = location.href;
+const live = 'live' in document.body.dataset;
+
+// update refreshes the whole page, or only the cluster's health.
+async function update(whole) {
+  const url = location.href, source = whole ? url : `/banner?${new URLSearchParams({ title: $('h1').textContent })}`;
   try {
-    const { page, tag } = await ask(url, { headers: { 'Ashlar-Live': '1', 'If-None-Match': shown } });
+    const { page, tag } = await ask(source, { headers: { 'Ashlar-Live': '1', 'If-None-Match': shown } }, !whole);
     if (page && url === location.href) {
-      for (const part of ['title', '#health', '#main']) morph($(part), page.querySelector(part));
+      for (const part of ['title', '#health', whole ? '#main' : '#banner']) morph($(part), page.querySelector(part));
       shown = tag;
     }
     heard = new Date();
@@ -55,14 +59,12 @@ async function update() {
 
 // poll goes on slowly in a tab that is not seen: its title tells the health.
 async function poll() {
-  if (!$('#pause input').checked && (!document.hidden || new Date() - heard > 30000)) await update();
-  setTimeout(poll, pollEvery);
+  if (!$('#pause input')?.checked && (!document.hidden || new Date() - heard > 30000)) await update(live);
+  setTimeout(poll, live ? pollEvery : bannerEvery);
 }
 
-if ('live' in document.body.dataset) {
-  $('#pause').hidden = false;
-  setTimeout(poll, pollEvery);
-}
+if (live) $('#pause').hidden = false;
+setTimeout(poll, live ? pollEvery : bannerEvery);
 
 // whileTyping calls f when somebody pauses in a form.
 function whileTyping(form, f) {
@@ -77,7 +79,7 @@ whileTyping($('[role=search]'), form => {
   const url = new URL(location);
   url.searchParams.set('q', form.q.value);
   history.replaceState(null, '', url);
-  update();
+  update(true);
 });
 
 let previews = 0;
@@ -90,6 +92,23 @@ whileTyping($('#command'), async form => {
   if (!page || mine !== previews) return;
   $('#text').textContent = page.querySelector('.error, #text, .empty').textContent;
   if (page.querySelector('#now')) morph($('#now'), page.querySelector('#now'));
+});
+
+// The tabs of a task are separate pages. The answers move along, except for secrets and files.
+const carried = JSON.parse(sessionStorage.getItem('answers')) ?? {};
+sessionStorage.removeItem('answers');
+const answers = () => document.querySelectorAll('#task :is(input, select):not([type=hidden], [type=password], [type=file])');
+for (const field of answers()) {
+  const value = carried[field.name];
+  if (value === undefined || field.options && ![...field.options].some(option => option.value === value)) continue;
+  field[field.type === 'checkbox' ? 'checked' : 'value'] = value;
+  field.closest('details')?.toggleAttribute('open', true);
+}
+$('#task')?.addEventListener('input', ({ target }) => {
+  if ([...answers()].includes(target)) carried[target.name] = target.type === 'checkbox' ? target.checked : target.value;
+});
+$('.task > .choice')?.addEventListener('click', ({ target }) => {
+  if (target.matches('a')) sessionStorage.setItem('answers', JSON.stringify(carried));
 });
 
 addEventListener('click', async ({ target }) => {

@@ -1,0 +1,65 @@
+package cmderr
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// Unconfirmed is the refusal of a command whose effect the user must confirm. A terminal names the flags that
+// confirm it. The console shows the refusal as a question, and adds the flags if the user agrees.
+type Unconfirmed struct {
+	Err    error    // says what the command would take away
+	Advice string   // what to check or do instead; may be empty
+	Flags  []string // without dashes
+}
+
+// Error implements error.
+func (u *Unconfirmed) Error() string { return u.Err.Error() }
+
+// Unwrap adds the hint for a terminal to the refusal.
+func (u *Unconfirmed) Unwrap() error {
+	if len(u.Flags) == 0 {
+		return u.Err
+	}
+	flags := "add --" + strings.Join(u.Flags, " --")
+	if u.Advice == "" {
+		return hinted{u.Err, "to allow that, " + flags}
+	}
+	return hinted{u.Err, u.Advice + "; to continue anyway, " + flags}
+}
+
+// NeedsForce returns a refusal that --force overrides. It returns nil if err is nil.
+func NeedsForce(err error) error { return NeedsForcef(err, "") }
+
+// NeedsForcef is NeedsForce with advice on what to check or do instead.
+func NeedsForcef(err error, format string, a ...any) error {
+	if err == nil {
+		return nil
+	}
+	return &Unconfirmed{err, fmt.Sprintf(format, ashlar.PrintableArgs(a)...), []string{"force"}}
+}
+
+// RemoteNeedsForce ends the text of a master's refusal that --force overrides, because only text and kind cross the network.
+const RemoteNeedsForce = "; to allow that, add --force"
+
+// FromRemote converts an error that ends with [RemoteNeedsForce] to [Unconfirmed]. It returns other errors unchanged.
+func FromRemote(err error) error {
+	if err == nil || errors.As(err, new(*Unconfirmed)) {
+		return err
+	}
+	if text, ok := strings.CutSuffix(err.Error(), RemoteNeedsForce); ok {
+		return NeedsForce(reworded{text, err})
+	}
+	return err
+}
+
+type reworded struct {
+	text string
+	err  error
+}
+
+func (r reworded) Error() string { return r.text }
+func (r reworded) Unwrap() error { return r.err }
