@@ -5,11 +5,14 @@ package address
 import (
 	"context"
 	"errors"
+	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const (
@@ -19,6 +22,10 @@ const (
 	announcements = 3
 	announceApart = 1100 * time.Millisecond
 	announceEvery = time.Minute
+	// stallMin is the shortest delay between two renewals that counts as a stall of the process.
+	stallMin = 500 * time.Millisecond
+	// lapsesMax limits the expired addresses in a gateway's report, which must fit into one document.
+	lapsesMax = 16
 )
 
 // keeper has the kernel keep an address no longer than this gateway surely has it.
@@ -28,6 +35,36 @@ type keeper struct {
 	roll  roll
 	heard bool // the last owner's clients have been told
 	until time.Time
+
+	looked  time.Time     // when the process last ran
+	stalled time.Duration // its longest stall since the address was renewed in time
+}
+
+// look notes that the process runs.
+func (k *keeper) look(now time.Time) {
+	if gap := now.Sub(k.looked); !k.looked.IsZero() && gap >= stallMin {
+		k.stalled = max(k.stalled, gap)
+	}
+	k.looked = now
+}
+
+// reportLapse logs and publishes why the address has expired.
+func (k *keeper) reportLapse() {
+	k.look(time.Now())
+	k.mu.Lock()
+	claim, held := k.has[k.a.Net.Addr()]
+	lapse := state.AddressLapse{Turn: claim.Turn, Stalled: k.stalled.Milliseconds()}
+	if held {
+		if len(k.lapsed) == lapsesMax {
+			delete(k.lapsed, slices.MinFunc(slices.Collect(maps.Keys(k.lapsed)), netip.Addr.Compare))
+		}
+		k.lapsed[k.a.Net.Addr()] = lapse
+		k.change()
+	}
+	k.mu.Unlock()
+	if k.stalled = 0; held {
+		k.conf.Logger.Warn("a floating address expired, and its clients must reconnect", "address", k.a.Net, "cause", wire.AddressLapseCause(lapse.Stalled))
+	}
 }
 
 // run keeps the address until ctx ends.
@@ -45,6 +82,9 @@ func (k *keeper) run(ctx context.Context) error {
 		added, err := k.extend()
 		if err != nil {
 			return err
+		}
+		if added && taken {
+			k.reportLapse()
 		}
 		if added {
 			nudge(adds)
@@ -167,6 +207,7 @@ func (k *keeper) release() {
 // any more.
 func (k *keeper) extend() (added bool, err error) {
 	now := time.Now()
+	k.look(now)
 	seconds := lifetime(k.lock.LeaseLeft()-renewEvery, k.conf.Grace)
 	until := now.Add(time.Duration(seconds) * time.Second)
 	if seconds == 0 || until.Sub(k.until) < renewEvery {
@@ -179,7 +220,9 @@ func (k *keeper) extend() (added bool, err error) {
 		k.until = time.Time{}
 		return false, k.machine.Drop(&k.a)
 	}
-	added = !now.Before(k.until)
+	if added = !now.Before(k.until); !added {
+		k.stalled = 0
+	}
 	k.until = until
 	return added, nil
 }

@@ -115,13 +115,17 @@ func (s *seat) have(ctx context.Context, l Lock) {
 	if err := k.run(ctx); err != nil {
 		s.refuse(&s.a, err.Error())
 	}
+	if l.LeaseLeft() <= 0 || !time.Now().Before(k.until) {
+		k.reportLapse()
+	}
 	k.release()
 	gone()
-	if err := s.hook(context.Background(), "release", &s.a, s.cause(l)); err != nil {
+	cause := s.cause(l)
+	if err := s.hook(context.Background(), "release", &s.a, cause); err != nil {
 		log.Warn("an address.d hook failed for the event `release`, which runs when the gateway gives up a floating address", "err", err)
 	}
 	s.set(&s.a, false)
-	log.Info("floating address released")
+	log.Info("floating address released", "reason", cause)
 }
 
 // cause is what programs are told of why the address is released.

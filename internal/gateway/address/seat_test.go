@@ -192,3 +192,43 @@ func TestAnAddressThatIsAddedLateIsRemovedAtOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestAGatewaySaysWhyItsAddressExpired(t *testing.T) {
+	for name, x := range map[string]struct {
+		stall, cutOff time.Duration
+	}{"the process stalls": {stall: 5 * time.Second}, "the masters are late": {cutOff: 2 * leaseTime}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, c, m := begin(t)
+				lapses := func() map[netip.Addr]state.AddressLapse {
+					nodes, err := state.AddressNodes(t.Context(), c)
+					if err != nil {
+						t.Fatal(err)
+					}
+					return nodes["n1"].Lapsed
+				}
+				if pause(t.Context(), time.Minute); len(lapses()) > 0 {
+					t.Fatalf("a gateway that is never late reports %v", lapses())
+				}
+				m.mu.Lock()
+				m.sleep = x.stall
+				m.mu.Unlock()
+				c.mu.Lock()
+				c.cut = time.Now()
+				c.mu.Unlock()
+				pause(t.Context(), x.cutOff)
+				c.mu.Lock()
+				c.cut = time.Time{}
+				c.mu.Unlock()
+				pause(t.Context(), time.Minute)
+				got := lapses()[netip.MustParseAddr("192.0.2.1")]
+				if got.Turn != 1 || (time.Duration(got.Stalled)*time.Millisecond).Round(time.Second) != x.stall {
+					t.Errorf("the gateway reports %+v", got)
+				}
+				if err := s.Stop(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}

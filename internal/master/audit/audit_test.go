@@ -116,6 +116,9 @@ func TestWhatDocumentsSay(t *testing.T) {
 		{"gateway n1", "address-node/n1", state.AddressNode{Ailing: "NFS"}, "gateway n1 cannot hold floating addresses: NFS"},
 		{"gateway n2", "address-node/n2", has(99, 2), "address 192.0.2.1 is held by n2: n1 released it"},
 		{"gateway n3", "address-node/n3", has(98, 3), "address 192.0.2.1 is held by n3: n2 held it, and its session ended"},
+		{"gateway n3", "address-node/n3", state.AddressNode{
+			Life: 98, Has: has(98, 4).Has, Lapsed: map[netip.Addr]state.AddressLapse{net.Addr(): {Turn: 3, Stalled: 4000}},
+		}, "address 192.0.2.1 expired on n3: " + wire.AddressLapseCause(4000) + "; address 192.0.2.1 is held by n3: it had expired there"},
 	} {
 		s.put(cmp.Or(x.host, "desk:1"), x.name, x.value)
 		s.want(x.want)

@@ -55,9 +55,22 @@ func (c *change) addresses(log event.Log) error {
 		Life           uint64
 		Has            map[string]struct{ Turn uint64 }
 		Failed, Ailing string
+		Lapsed         map[string]struct {
+			Turn    uint64
+			Stalled int64 `json:"stalled_ms"`
+		}
 	}](c)
 	events := trouble(wire.EventGateway, c.subject, cmp.Or(was.Failed, was.Ailing), cmp.Or(now.Failed, now.Ailing),
 		"cannot hold floating addresses", "can hold floating addresses again")
+	for _, addr := range slices.Sorted(maps.Keys(now.Lapsed)) {
+		lapse := now.Lapsed[addr]
+		if lapse == was.Lapsed[addr] {
+			continue
+		}
+		events = append(events, wire.Event{
+			Kind: wire.EventAddress, Subject: addr, What: "expired on " + c.subject, Cause: wire.AddressLapseCause(lapse.Stalled), Epoch: ashlar.Epoch(lapse.Turn),
+		})
+	}
 	for _, addr := range slices.Sorted(maps.Keys(now.Has)) {
 		if old, had := was.Has[addr]; had && old == now.Has[addr] {
 			continue
@@ -69,6 +82,9 @@ func (c *change) addresses(log event.Log) error {
 		cause, err := whyMoved(log.Tx, last)
 		if err != nil {
 			return err
+		}
+		if lapse, ok := now.Lapsed[addr]; ok && lapse.Turn+1 >= now.Has[addr].Turn {
+			cause = "it had expired there"
 		}
 		events = append(events, wire.Event{
 			Kind: wire.EventAddress, Subject: addr, What: "is held by " + c.subject, Cause: cause, Epoch: ashlar.Epoch(now.Has[addr].Turn),
