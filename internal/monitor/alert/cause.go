@@ -43,8 +43,19 @@ var (
 	nodeAway = []string{wire.RiskNodeDown, wire.RiskMasterDown, wire.RiskNodeSilent, wire.RiskGatewaySilent}
 	diskAway = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskRefused, wire.RiskDiskOffline}
 	copies   = []string{wire.RiskGroupsUnavailable, wire.RiskGroupsStalled, wire.RiskGroupsReadOnly, wire.RiskGroupsOneCopy, wire.RiskGroupsDegraded}
-	families = map[string][]string{"node": nodeAway, "disk": diskAway, "groups": copies}
+	shards   = []string{wire.RiskShardsUnavailable, wire.RiskShardsBlocked, wire.RiskShardsDegraded}
+	families = map[string][]string{"node": nodeAway, "disk": diskAway, "groups": copies, "shards": shards}
 )
+
+// unreadable reports whether a problem says that data is unavailable or lost, or may be.
+func unreadable(p wire.Risk) bool {
+	return levelOf(p) == unavailable || p.Kind == wire.RiskShardsBlocked || p.Kind == wire.RiskBlocksLost || p.Kind == wire.RiskBlocksAmbiguous
+}
+
+// unserved reports whether a problem keeps clients from their data. The silence of a node or of a cause does not cover it.
+func unserved(p wire.Risk) bool {
+	return unreadable(p) || p.Kind == wire.RiskGatewaysNone || p.Kind == wire.RiskAddressHomeless
+}
 
 // familyOf returns the family of a kind, which may be the kind alone, and its place there.
 func familyOf(kind string) (name string, place int) {
@@ -59,11 +70,17 @@ func familyOf(kind string) (name string, place int) {
 // causes has, for each family that follows from something else, the families that it follows from.
 var causes = map[string][]string{
 	"groups":                 {"node", "disk", wire.RiskNodeUnreached},
+	"shards":                 {"node", "disk"},
+	wire.RiskTierPaused:      {"node", "disk", "groups", "shards"},
+	wire.RiskTierRetaining:   {"node", "disk", "groups"},
 	wire.RiskMastersNoSpare:  {"node", wire.RiskMasterStopped, wire.RiskMasterStuck, wire.RiskMasterDamaged, wire.RiskMasterWaiting},
 	wire.RiskGatewaysNoSpare: {"node"},
 	wire.RiskGatewaysNone:    {"node"},
 	wire.RiskAddressHomeless: {"node", wire.RiskGatewayCheck},
 }
+
+// indirect are the effects that last as long as redundancy is missing. If they last longer, they have another cause.
+var indirect = []string{wire.RiskTierPaused, wire.RiskTierRetaining}
 
 // causeLag is how much later than its effects a cause may be seen: primaries miss a node before the leader does.
 const causeLag = 30 * time.Second
@@ -83,16 +100,19 @@ func (s *alertState) group(problems []wire.Risk) {
 	for _, a := range s.Alerts {
 		a.own, a.effects = nil, nil
 	}
-	var effects []wire.Risk
+	var effects, last []wire.Risk
 	for _, p := range problems {
 		p.What, p.Next = clip(p.What), clip(p.Next)
-		if family, _ := familyOf(p.Kind); causes[family] != nil {
+		switch family, _ := familyOf(p.Kind); {
+		case slices.Contains(indirect, p.Kind):
+			last = append(last, p)
+		case causes[family] != nil:
 			effects = append(effects, p)
-		} else {
+		default:
 			s.own(p)
 		}
 	}
-	for _, p := range effects {
+	for _, p := range append(effects, last...) {
 		all := s.causesOf(p)
 		for _, a := range all {
 			a.effects = append(a.effects, p)
@@ -146,13 +166,16 @@ func (s *alertState) crowded(family string) bool {
 // is over, and later causes while they stand. A new effect is that of the latest cause.
 func (s *alertState) causesOf(p wire.Risk) (all []*alert) {
 	family, _ := familyOf(p.Kind)
-	if a := s.find(family); a.live() && a.Cause.Kind == p.Kind && (len(a.Told) > 0 || s.Clock-a.Began > causeLag) {
+	if a := s.find(keyOf(family, p.Subject)); a.live() && a.Cause.Kind == p.Kind && (len(a.Told) > 0 || s.Clock-a.Began > causeLag) {
 		return nil // it was there before any cause
 	}
 	var latest []*alert
 	for _, a := range s.Alerts {
 		// After an election all nodes are silent for a moment: that leaves nothing behind.
 		lingers := a.Present && a.Cause.Kind != wire.RiskNodeSilent && a.Cause.Kind != wire.RiskGatewaySilent
+		if slices.Contains(indirect, p.Kind) {
+			lingers = len(a.effects) > 0
+		}
 		if len(a.own) == 0 && !lingers || !slices.Contains(causes[family], a.family()) {
 			continue
 		}
@@ -175,8 +198,7 @@ func (a *alert) level(silent map[string]bool) (l level) {
 	hushed := func(p wire.Risk) bool { return silent[p.Kind] || silent[p.Node] }
 	cause := !strings.HasSuffix(a.Key, "/*") && hushed(a.Cause)
 	for _, p := range slices.Concat(a.own, a.effects) {
-		unserved := levelOf(p) == unavailable || p.Kind == wire.RiskGatewaysNone || p.Kind == wire.RiskAddressHomeless
-		if !hushed(p) && (!cause || unserved) {
+		if unserved(p) && !silent[p.Kind] || !hushed(p) && !cause {
 			l = max(l, levelOf(p))
 		}
 	}

@@ -105,7 +105,7 @@ func (m *Message) shorten(room int) {
 			if room--; room < 0 {
 				p.Next, p.Runbook = "", ""
 			}
-			if room >= 0 || j == 0 || levelOf(p) == unavailable {
+			if room >= 0 || j == 0 || unreadable(p) {
 				kept = append(kept, p)
 			} else {
 				m.Omitted++

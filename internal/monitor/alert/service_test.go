@@ -183,6 +183,43 @@ func TestASilenceHidesNothingElse(t *testing.T) {
 	})
 }
 
+var (
+	fewShards = risk("at risk", wire.RiskShardsDegraded, "p", "")
+	paused    = risk("warning", wire.RiskTierPaused, "p", "")
+	retaining = risk("warning", wire.RiskTierRetaining, "p", "")
+)
+
+func TestTheProblemsOfAColdTierJoinTheAlertOfTheirCause(t *testing.T) {
+	for key, cause := range map[string][]wire.Risk{"node/n3": lost("n3"), "disk/4": {failed}} {
+		inWorld(t, func(w *world) {
+			w.wrong(append([]wire.Risk{paused, fewShards, retaining}, cause...)...)
+			if m := w.within(hour, key+" begins")[0]; len(m.Alerts[0].Problems) != len(cause)+3 || m.Alerts[0].Problems[0].Node == "" {
+				w.t.Error(m.Text())
+			}
+			w.wrong(paused, fewShards) // the cause is gone, and the rebuild continues
+			w.within(hour)
+			w.wrong(paused) // the disks have become full meanwhile
+			w.within(hour, "tier_paused/p begins, "+key+" over")
+		})
+	}
+}
+
+func TestASilenceOfANodeCoversItsShardsButNoUnreadableData(t *testing.T) {
+	for key, problem := range map[string]wire.Risk{
+		"node/n3":       risk("unavailable", wire.RiskShardsUnavailable, "p", ""),
+		"node/n3 ":      risk("at risk", wire.RiskShardsBlocked, "p", ""),
+		"blocks_lost/7": risk("degraded", wire.RiskBlocksLost, "7", "n3"),
+	} {
+		inWorld(t, func(w *world) {
+			w.silence("n3", 9*hour)
+			w.wrong(lost("n3", fewShards, paused, retaining)...)
+			w.within(hour)
+			w.wrong(lost("n3", fewShards, paused, retaining, problem)...)
+			w.within(minute, strings.TrimSpace(key)+" begins")
+		})
+	}
+}
+
 // The second node that is lost brings no new kind of effect, if its groups are others.
 func TestASecondCauseIsAsUrgentAsTheFirst(t *testing.T) {
 	inWorld(t, func(w *world) {
