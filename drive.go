@@ -36,7 +36,7 @@ func (d Drive) String() string {
 	if len(facts) == 0 {
 		return d.Device
 	}
-	return d.Device + " (" + strings.Join(facts, ", ") + ")"
+	return cmp.Or(d.Device, "a former drive") + " (" + strings.Join(facts, ", ") + ")"
 }
 
 // SMARTText returns the SMART state with its reason, for example "warning: 8 pending sectors".

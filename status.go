@@ -1,6 +1,11 @@
 package ashlar
 
-import "time"
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+)
 
 // Status is the state of a cluster according to its leading master. Conn.Status in package admin
 // returns it. Its JSON form is the output of "ashlar status -json". Sizes are in bytes, and
@@ -50,7 +55,8 @@ type Status struct {
 	Free     uint64 `json:"bytes_free"`      // raw free space without the reserve
 	Deleting uint64 `json:"layers_deleting"` // layers of deleted files that still occupy space
 	Merging  uint64 `json:"layers_merging"`  // layers to merge after a snapshot or clone was removed
-	// Synced counts the bytes that the chunkservers have sent for resynchronization since they started.
+	// Synced counts the bytes that the chunkservers have sent for resynchronization, or written for
+	// shard rebuilds, since they started.
 	Synced uint64 `json:"bytes_synced"`
 
 	// Scrub describes the automatic scrub. It is nil if the leader is older than 0.7.0.
@@ -148,6 +154,10 @@ type DiskStatus struct {
 	ShardBytes     uint64 `json:"shard_bytes,omitempty"`     // size of these shards
 	ShardsDamaged  uint64 `json:"shards_damaged,omitempty"`  // shards that were found damaged
 	ShardsRepaired uint64 `json:"shards_repaired,omitempty"` // damaged shards that were rebuilt
+	// ReplacedBy is the disk that is replacing this one, or 0. Since 0.16.0.
+	ReplacedBy uint32 `json:"replaced_by,omitempty"`
+	// PathUsedBy is 0 unless another disk has taken over Path. Since 0.16.0.
+	PathUsedBy uint32 `json:"path_used_by,omitempty"`
 	// Reserve is the space that new data leaves free. Free excludes it.
 	Reserve uint64 `json:"bytes_reserved,omitempty"`
 	// Inodes and FreeInodes exclude the reserve of inodes. Inodes is 0 if the file system has no
@@ -168,6 +178,7 @@ type DiskStatus struct {
 	// Age is the age of these figures in seconds, or -1 if the disk has reported none.
 	Age float64 `json:"figures_age_seconds"`
 	// Drives lists the drives under the disk's file system, as far as its node has found them.
+	// A drive whose device name another drive has taken over has an empty Device.
 	Drives []Drive `json:"drives,omitempty"`
 	// CatalogRebuild is zero unless the disk is rebuilding its catalog of chunks.
 	CatalogRebuild CatalogRebuild `json:"catalog_rebuild,omitzero"`
@@ -194,8 +205,14 @@ type PoolStatus struct {
 	Capacity *Capacity `json:"capacity,omitempty"`
 }
 
-// Repair describes the copying in a pool: re-replication, resynchronization and rebalancing.
+// Repair describes the copying in a pool: re-replication, resynchronization, shard rebuilds and rebalancing.
 type Repair struct {
+	// Reason is the most urgent purpose of the copying: RepairRestore, RepairDrain or RepairRebalance.
+	// It is empty if nothing is being copied. Since 0.16.0.
+	Reason string `json:"reason,omitempty"`
+	// ShardSets counts the shard sets whose shards are being rebuilt or moved. Since 0.16.0.
+	ShardSets int `json:"shard_sets,omitempty"`
+
 	Groups int    `json:"groups"`           // placement groups with a replica that is catching up
 	Done   uint64 `json:"bytes_done"`       // bytes copied so far
 	Left   uint64 `json:"bytes_left"`       // estimate of the bytes to copy
@@ -206,6 +223,31 @@ type Repair struct {
 	Paused bool    `json:"paused,omitempty"`       // an administrator has paused repair
 	Limit  uint64  `json:"limit_bytes_per_second"` // bandwidth limit of each chunkserver, in bytes per second
 	After  float64 `json:"repair_after_seconds"`   // seconds that a disk may be offline before its replicas are recreated
+}
+
+// The values of Repair.Reason.
+const (
+	RepairRestore   = "repair"    // redundancy is missing
+	RepairDrain     = "drain"     // a disk is being emptied
+	RepairRebalance = "rebalance" // data moves between disks that stay in service
+)
+
+// Active reports whether any data is being copied, or would be without a pause.
+func (r Repair) Active() bool { return r.Groups+r.ShardSets > 0 }
+
+// Subject names what is being copied, for example "3 groups and 1 shard set".
+func (r Repair) Subject() string {
+	var parts []string
+	add := func(n int, noun string) {
+		if n == 1 {
+			parts = append(parts, "1 "+noun)
+		} else if n > 1 {
+			parts = append(parts, fmt.Sprintf("%d %ss", n, noun))
+		}
+	}
+	add(r.Groups, "group")
+	add(r.ShardSets, "shard set")
+	return cmp.Or(strings.Join(parts, " and "), "0 groups")
 }
 
 // GroupStatus describes a placement group.

@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"math"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -36,12 +37,28 @@ func shardDisk(d *disk) shardset.Disk {
 			Present: func() error { return chunkstore.CheckPresent(store) },
 			Enable:  func() error { return chunkstore.EnableStripes(store) },
 		},
-		Spend: d.spend, ServeClient: d.serveClient, YieldToClients: d.letClients,
+		Spend: d.spendOnShard, ServeClient: d.serveClient, YieldToClients: d.letClients,
 		StripesEnabled: func() bool { return store.Failed() == nil && chunkstore.StripesEnabled(store) },
 		Usage: func() (free, total uint64) {
 			f := d.size.Load()
 			return f.Free, f.Total
 		},
+	}
+}
+
+// spendOnShard implements shardset.Disk.Spend, and counts the bytes as repair traffic. It pays a low bandwidth in
+// installments of a quarter second, because the leader measures no speed from a counter that pauses.
+func (d *disk) spendOnShard(ctx context.Context, pool uint32, n, fanIn int) error {
+	step := max(1, int(min(d.s.budget.bandwidth(pool)/4, math.MaxInt32))/max(1, fanIn))
+	for {
+		part := min(n, step)
+		if err := d.spend(ctx, pool, part*fanIn); err != nil {
+			return err
+		}
+		d.s.synced.Add(uint64(part))
+		if n -= part; n == 0 {
+			return nil
+		}
 	}
 }
 

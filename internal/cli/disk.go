@@ -78,6 +78,11 @@ func printDisks(g *global, ds []ashlar.DiskStatus) {
 				state.Text = strings.ToValidUTF8(state.Text[:stateMax-3], "") + "..." // disk info and why print all of it
 			}
 		}
+		if d.ReplacedBy != 0 {
+			state.Text += fmt.Sprintf(" (disk %d replaces it)", d.ReplacedBy)
+		} else if d.PathUsedBy != 0 {
+			state.Text += fmt.Sprintf(" (disk %d has its path)", d.PathUsedBy)
+		}
 		used, free, total := table.Fraction(d.Total-min(d.Free, d.Total), d.Total), table.Size(d.Free), table.Size(d.Total)
 		chunks, damaged := table.Number(float64(d.Chunks), fmt.Sprint(d.Chunks)), table.Number(float64(d.Damaged), fmt.Sprint(d.Damaged))
 		switch {

@@ -398,7 +398,7 @@ func slowDrainHint(disks []ashlar.DiskStatus) string {
 func drainingLine(what string, st *ashlar.Status) string {
 	line := "draining " + what
 	for _, p := range st.Pools {
-		if p.Repair.Groups > 0 {
+		if p.Repair.Active() {
 			line += fmt.Sprintf(" (%s: %s left, done in: %s)", p.Name, size(p.Repair.Left), timeLeft(p.Repair).Text)
 		}
 	}

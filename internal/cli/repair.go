@@ -28,8 +28,9 @@ func newRepairStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the progress of repair and rebalancing",
 		Long: `Shows the progress of repair and rebalancing in each pool: the number of
-placement groups that are being copied, the amount copied, and the amount left.
-The speed and the remaining time are estimates for all pools together.
+placement groups and shard sets that are being copied, the amount copied, and
+the amount left. The speed and the remaining time are estimates for all pools
+together. REASON is the most urgent purpose: repair, drain or rebalance.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar repair status
@@ -62,12 +63,12 @@ func repairsOf(st *ashlar.Status) []poolRepair {
 }
 
 func printRepairs(g *global, st *ashlar.Status) {
-	t := table.New("pool", "groups", "copied", "left", "speed", "done in", "limit per node", "repair-after")
+	t := table.New("pool", "groups", "copied", "left", "speed", "done in", "limit per node", "repair-after", "shard sets", "reason")
 	for _, p := range st.Pools {
 		r := p.Repair
 		t.Add(
 			table.Ref(table.Pool, p.Name), r.Groups, table.Size(r.Done), table.Size(r.Left), table.Rate(r.Rate), timeLeft(r),
-			table.Rate(r.Limit), time.Duration(r.After*float64(time.Second)),
+			table.Rate(r.Limit), time.Duration(r.After*float64(time.Second)), r.ShardSets, r.Reason,
 		)
 	}
 	g.printTable(t)
@@ -78,7 +79,7 @@ func timeLeft(r ashlar.Repair) table.Cell {
 	switch {
 	case r.Paused:
 		return table.Of("paused")
-	case r.Groups == 0:
+	case !r.Active():
 		return table.Seconds(0, "-")
 	case r.Time == 0:
 		return table.Of("not known yet")
@@ -90,13 +91,13 @@ func timeLeft(r ashlar.Repair) table.Cell {
 func repairLine(r ashlar.Repair) string {
 	limit := fmt.Sprintf("limit %s/s per node; replicas are recreated after %v of absence", size(r.Limit), time.Duration(r.After*float64(time.Second)))
 	switch {
-	case r.Groups == 0 && r.Paused:
+	case !r.Active() && r.Paused:
 		return "paused; nothing to copy; " + limit
-	case r.Groups == 0:
+	case !r.Active():
 		return "nothing to copy; " + limit
 	}
-	return fmt.Sprintf("%d groups, %s copied, %s left at %s/s, done in: %s; %s",
-		r.Groups, size(r.Done), size(r.Left), size(r.Rate), timeLeft(r).Text, limit)
+	return fmt.Sprintf("%s, %s copied, %s left at %s/s, done in: %s; %s",
+		r.Subject(), size(r.Done), size(r.Left), size(r.Rate), timeLeft(r).Text, limit)
 }
 
 func newRepairPauseCmd(g *global) *cobra.Command {

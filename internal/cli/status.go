@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,8 +120,12 @@ func statusOrWait(ctx context.Context, g *global, a *admin.Conn, o statusOptions
 	groupsDue := firstGroupsWait(o.timeout)
 	st, err := a.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
 		left, groups := toSync(st)
+		work := ashlar.Repair{Groups: groups}
+		for _, t := range st.Tiers {
+			left, work.ShardSets = left+t.RebuildBytes, work.ShardSets+t.Sets.Rebuilding
+		}
 		most = max(most, left)
-		b.say(fmt.Sprintf("replicating (%d groups)", groups))
+		b.say("replicating (" + work.Subject() + ")")
 		b.set(most-left, most)
 		// A leader that has just been elected counts copies before it has heard
 		// from every node: all must be alive, too.
@@ -235,8 +240,8 @@ func printStatus(g *global, r *health.Report, groups bool) {
 	g.sayf("\nPools")
 	printPools(g, st.Pools, st.Tiers)
 	for _, p := range st.Pools {
-		if p.Repair.Groups > 0 || p.Repair.Paused {
-			g.sayf("repair in %s: %s", p.Name, repairLine(p.Repair))
+		if p.Repair.Active() || p.Repair.Paused {
+			g.sayf("%s in %s: %s", cmp.Or(p.Repair.Reason, ashlar.RepairRestore), p.Name, repairLine(p.Repair))
 		}
 	}
 	if len(st.Tiers) > 0 {

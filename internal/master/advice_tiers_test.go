@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -66,7 +67,7 @@ func TestAdviceForMissingShardsLeadsToAHealthyCluster(t *testing.T) {
 		c.setPool(wire.SetPool{Pause: true})
 		cold[0].breakDisk(0)
 		a.Follow(a.Problem(wire.RiskShardsDegraded, "(?s)none to spare.*not rebuilt or moved while repair is paused").Next)
-		a.Problem(wire.RiskShardsDegraded, "no other disk can take the shards: code 2.1 needs 3 drives")
+		a.Problem(wire.RiskShardsDegraded, "the rebuild is waiting for disk 4 to return, or for a replacement disk with free space$")
 		a.Problem(wire.RiskDiskFailed, "no other disk can take its shards")
 		if st := c.status(); st.Settled || st.Health != "at risk" {
 			t.Errorf("the cluster is %s, and settled is %v", st.Health, st.Settled)
@@ -138,6 +139,81 @@ func TestAdviceForAnAbsentShardDiskLeadsToAHealthyCluster(t *testing.T) {
 		shards.setGroup(nil)
 		a.Healthy(wire.RiskMastersCount)
 	})
+}
+
+func TestAdviceForADownNodeThatHasOnlyShardsKeepsItsDisks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, cold, shards := newLabeledTier(t)
+		a := c.administrator()
+		cold[0].stop()
+		a.Problem(wire.RiskNodeDown, "do not empty its disks, because they hold shards")
+		a.Problem(wire.RiskShardsDegraded, "waiting for node s4 to return, or for a replacement disk with free space$")
+		shards.restart(c, cold[0])
+		a.Healthy(wire.RiskMastersCount)
+	})
+}
+
+func TestAdviceForStripesThatMayBeUnreadableLeadsToAHealthyCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, cold, shards := newLabeledTier(t)
+		a := c.administrator()
+		cold[0].stop()
+		shards.setHolding(func(h *wire.Holding) {
+			if h.Disk == 5 {
+				h.MissingBytes = 1
+			}
+		})
+		a.Problem(wire.RiskShardsBlocked, "(?s)some stripes in .* may be unreadable.*bring back every node")
+		shards.restart(c, cold[0])
+		shards.setHolding(nil)
+		a.Healthy(wire.RiskMastersCount)
+	})
+}
+
+func TestShardsThatAreRebuiltOrDrainedShowTheirProgress(t *testing.T) {
+	for _, reason := range []string{ashlar.RepairRestore, ashlar.RepairDrain} {
+		t.Run(reason, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, cold, shards := newLabeledTier(t)
+				const size, rate = 100 << 20, 1 << 20 // of each set
+				missing := func(bytes uint64) {
+					shards.setHolding(func(h *wire.Holding) {
+						if h.Disk == 7 {
+							h.CompleteIn, h.MissingBytes = 0, bytes
+						}
+					})
+				}
+				missing(size)
+				if reason == ashlar.RepairRestore {
+					cold[0].breakDisk(0)
+					c.administrator().Problem(wire.RiskDiskFailed, "disk 4")
+				}
+				c.setPool(wire.SetPool{Pause: true}) // or the new disk would get shards for balance
+				receiver := c.addColdNode(shards, 7)
+				c.do(c.dial("admin"), &wire.SetDisk{Disk: 4, Drain: true}, nil)
+				c.setPool(wire.SetPool{Resume: true})
+				repair := func() ashlar.Repair { return c.status().Pools[0].Repair }
+				sets := uint64(c.status().Disks[3].ShardSets)
+				eventually(t, "all shards have a destination", func() bool { return repair().Left >= sets*size })
+				<-time.After(5 * time.Second)
+				sets = uint64(repair().ShardSets)
+				for second := range uint64(40) {
+					missing(size - (second+1)*rate)
+					receiver.snapshot(func() { receiver.copied += sets * rate })
+					<-time.After(time.Second)
+				}
+				r := repair()
+				if r.Reason != reason || r.Done != sets*40*rate || r.Left != sets*60*rate || r.Rate/sets < rate*8/10 || r.Rate/sets > rate*12/10 || r.Time < 50 || r.Time > 70 {
+					t.Errorf("the progress of %d sets is %+v", sets, r)
+				}
+				if reason == ashlar.RepairRestore {
+					c.administrator().Problem(wire.RiskShardsDegraded, "to copy, done in about")
+				}
+				shards.setHolding(nil)
+				eventually(t, "nothing is left", func() bool { r := repair(); return !r.Active() && r.Done+r.Left == 0 && r.Reason == "" })
+			})
+		})
+	}
 }
 
 func TestAdviceForAPausedTierLeadsToAHealthyCluster(t *testing.T) {

@@ -47,6 +47,7 @@ type cluster struct {
 	tune  func(*Config)
 	net   network
 	racks map[string]string // of fake chunkservers, by name
+	paths map[byte]string   // of the fake disks that share a directory
 
 	observer *rpc.Client // shared by status queries, because a TLS handshake costs more than a query
 }

@@ -73,7 +73,7 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 		c.well()
 
 		s2.report(func(d *wire.DiskInfo) { d.Free = 0 })
-		c.says(placement.StateDegraded, "disk 2 (/disk on s2) is full", "ashlar why disk 2")
+		c.says(placement.StateDegraded, "disk 2 (/disk2 on s2) is full", "ashlar why disk 2")
 		if s := c.status(); s.Disks[1].State != "full" {
 			t.Errorf("a full disk is %q", s.Disks[1].State)
 		}
@@ -81,14 +81,14 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 		c.well()
 
 		s2.report(func(d *wire.DiskInfo) { d.Damaged = 3 })
-		c.says(placement.StateDegraded, "disk 2 (/disk on s2) has 3 damaged blocks", "ashlar why disk 2")
+		c.says(placement.StateDegraded, "disk 2 (/disk2 on s2) has 3 damaged blocks", "ashlar why disk 2")
 		s2.report(func(d *wire.DiskInfo) { d.Repaired = 3 })
 		c.well()
 
 		// What no copy has whole says nothing of the disk that it was copied to: it is not
 		// emptied for it.
 		s2.report(func(d *wire.DiskInfo) { d.Damaged, d.Inherited = 103, 100 })
-		c.says(placement.StateDegraded, "disk 2 (/disk on s2) has 100 blocks with no intact replica: reads of this data fail", "delete the affected files")
+		c.says(placement.StateDegraded, "disk 2 (/disk2 on s2) has 100 blocks with no intact replica: reads of this data fail", "delete the affected files")
 		s2.report(func(d *wire.DiskInfo) { d.Repaired = 101 })
 		c.says(placement.StateDegraded, "has 2 blocks with no intact replica", "")
 		if d := c.status().Disks[1]; d.State != placement.StateOK {
@@ -189,17 +189,17 @@ func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
 		c.well()
 		s2.report(func(d *wire.DiskInfo) { d.Error = wire.StalledPrefix + "no answer" })
-		c.says(warning, "disk 2 (/disk on s2) stalled: no answer", "the disk returns to service when it responds again")
+		c.says(warning, "disk 2 (/disk2 on s2) stalled: no answer", "the disk returns to service when it responds again")
 		if d := c.status().Disks[1]; d.State != "stalled" {
 			t.Errorf("a disk that stalls is called %q", d.State)
 		}
 		s2.report(func(d *wire.DiskInfo) { d.Error = "smoke" })
-		c.says(warning, "disk 2 (/disk on s2) failed: smoke", "ashlar disk replace 2")
+		c.says(warning, "disk 2 (/disk2 on s2) failed: smoke", "ashlar disk replace 2")
 		c.says(atRisk, "16 of 16 placement groups have one replica left", "for an example: ashlar why pg 1")
 		s1.stop()
 		c.says(warning, "node s1 has been down for", "ashlar why node s1")
 		c.fakeServer("s1", 2, 3) // another disk was put in
-		c.says(warning, "disk 1 (/disk on s1) is offline, although its node is up", "ashlar why disk 1")
+		c.says(warning, "disk 1 (/disk1 on s1) is offline, although its node is up", "ashlar why disk 1")
 		if s := c.status(); s.Disks[0].State != "offline" {
 			t.Errorf("a disk that is not there is %+v", s.Disks[0])
 		}

@@ -1,7 +1,9 @@
 package master
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -69,7 +71,7 @@ func (c *cluster) fakeServerAt(name, addr string, inc ashlar.Incarnation, disks 
 	}
 	f.leader = masterconn.NewLeader(f.client, c.addrs(), clock.Real, testLogger(name))
 	for _, d := range disks {
-		f.disks = append(f.disks, wire.DiskInfo{UUID: wire.UUID{d}, Path: "/disk", Total: 100 << 30, Free: 90 << 30, Owner: uint64(inc)})
+		f.disks = append(f.disks, wire.DiskInfo{UUID: wire.UUID{d}, Path: cmp.Or(c.paths[d], fmt.Sprint("/disk", d)), Total: 100 << 30, Free: 90 << 30, Owner: uint64(inc)})
 	}
 	f.serve(&c.net)
 	ctx := c.ctx()

@@ -3,12 +3,14 @@ package master
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -151,5 +153,44 @@ func TestAnAbsentDiskStaysUntilAPoolWithFewerReplicasIsScrubbed(t *testing.T) { 
 		if err := s.adminConn().RemoveDisk(s.ctx(), 1, false); err != nil {
 			t.Fatal(err)
 		}
+	})
+}
+
+func TestNoAdviceNamesTheDirectoryOrDeviceThatANewDiskUses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
+		s.change(func() { s.paths = map[byte]string{99: "/disk1"} })
+		record := func(disk int, serial string) {
+			err := state.Change(s.ctx(), s.adminConn(), wire.DrivesPrefix("s1")+s.status().Disks[disk].UUID, func(drives *[]ashlar.Drive) {
+				*drives = []ashlar.Drive{{Device: "/dev/sdb", Serial: serial}}
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		advice := func(pattern string) string {
+			next := s.Problem(wire.RiskDiskFailed, pattern).Next
+			if strings.Contains(next, "/disk1") || strings.Contains(next, "/dev/sdb") || strings.Contains(next, "mount its file system") {
+				t.Errorf("the advice points at the new disk: %s", next)
+			}
+			return next
+		}
+		record(0, "OLD")
+		s.setPool(wire.SetPool{Pause: true})
+		s.fail("smoke")
+		s.Follow(s.Problem(wire.RiskDiskFailed, "file system at /disk1 .*/dev/sdb").Next, "disk replace")
+		record(2, "NEW")
+		advice("(?s)formerly /disk1.*disk 3 replaces it.*the disk is on a former drive .serial number OLD.$")
+		if d := s.status().Disks; d[0].ReplacedBy != 3 || d[0].PathUsedBy != 3 || d[2].PathUsedBy != 0 {
+			t.Errorf("the disks are %+v", d)
+		}
+
+		s.change(func() { // the new disk is too small
+			s.servers[0].setFree(0)
+			s.found = &wire.FoundDisk{UUID: wire.UUID{98}}
+		})
+		s.Follow(advice("disk 3 now uses its directory, so leave that mounted"), "disk replace", "DIRECTORY=/new")
+		s.setPool(wire.SetPool{Resume: true})
+		s.healthy()
 	})
 }

@@ -127,11 +127,11 @@ func (c *cluster) create(n *testNode) {
 				Present: func() error { _, err := n.mem.Stat("/d"); return err },
 				GiveUp:  func(err error) { c.t.Errorf("disk %d failed: %v", n.id, err) }, Failed: func() error { return nil },
 			},
-			Spend: func(_ context.Context, _ uint32, bytes int) error {
+			Spend: func(_ context.Context, _ uint32, bytes, fanIn int) error {
 				if c.paused.Load() {
 					return ashlar.NotReady
 				}
-				c.spent.Add(int64(bytes))
+				c.spent.Add(int64(bytes * fanIn))
 				return nil
 			},
 			ServeClient: func() func() { return func() {} }, YieldToClients: func(context.Context) {},

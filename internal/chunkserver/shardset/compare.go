@@ -66,7 +66,7 @@ func (c *comparison) runIfDue(ctx context.Context) {
 	if !before.compare.due(began, set.Epoch, c.duty.Role == wire.HolderFilling, requests) {
 		return
 	}
-	if before.report.MissingBytes > 0 && d.Spend(ctx, set.Pool, 0) != nil {
+	if before.report.MissingBytes > 0 && d.Spend(ctx, set.Pool, 0, 0) != nil {
 		return // the repair is paused
 	}
 	missing, err := c.measure(ctx, vanished)

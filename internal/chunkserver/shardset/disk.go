@@ -38,7 +38,9 @@ type disk struct {
 type slotState struct {
 	report wire.Holding // has only CompleteIn and the later fields
 
-	compare  schedule
+	compare schedule
+	// written is the rebuilt part of the shards that are still missing or damaged.
+	written  uint64
 	requests uint64 // counts the shards that were found missing
 	// measured has the vanished shards that a comparison has accounted for. unrestored counts those that are not rebuilt.
 	measured   shardstore.Vanished
@@ -62,6 +64,9 @@ func (s *slotState) holding(vanished shardstore.Vanished) wire.Holding {
 		if !slices.Contains(s.beyondRepair, id) {
 			h.MissingBytes += uint64(id.ShardSize)
 		}
+	}
+	if h.MissingBytes > 0 { // a shard is missing until it is sealed
+		h.MissingBytes -= min(s.written, h.MissingBytes-1)
 	}
 	h.Blocked += uint64(min(s.blocked, len(s.damaged)))
 	return h
@@ -251,5 +256,5 @@ func (d *disk) repairDamaged(ctx context.Context) {
 
 // stopsRebuilds reports whether the failure of a rebuild affects all shards, and says nothing about its stripe.
 func (d *disk) stopsRebuilds(ctx context.Context, pool uint32, err error) bool {
-	return errors.Is(err, ashlar.NoSpace) || d.store.Ready() != nil || ctx.Err() != nil || d.Spend(ctx, pool, 0) != nil
+	return errors.Is(err, ashlar.NoSpace) || d.store.Ready() != nil || ctx.Err() != nil || d.Spend(ctx, pool, 0, 0) != nil
 }

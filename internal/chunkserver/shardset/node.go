@@ -37,8 +37,8 @@ type Config struct {
 type Disk struct {
 	ID    ashlar.DiskID
 	Store shardstore.Config
-	// Spend waits until n bytes of a pool may be copied for repair. It fails while the pool's repair is paused.
-	Spend func(ctx context.Context, pool uint32, n int) error
+	// Spend waits until n bytes of a shard may be rebuilt from fanIn other shards. It fails while the pool's repair is paused.
+	Spend func(ctx context.Context, pool uint32, n, fanIn int) error
 	// ServeClient records that a client waits for the disk, until done is called.
 	ServeClient func() (done func())
 	// YieldToClients waits briefly while the disk serves clients.

@@ -87,9 +87,11 @@ func (d *disk) rebuildFrom(ctx context.Context, slot shardstore.Slot, from *hold
 	defer w.Close()
 	buf, lostPages := buffers.Get(min(size, rebuildStep)), 0
 	defer buffers.Put(buf)
+	var written uint64
+	defer d.update(slot, func(s *slotState) { s.written -= written })
 	for off := 0; off < size; off += rebuildStep {
 		piece := buf[:min(rebuildStep, size-off)]
-		if err := d.Spend(ctx, slot.Pool, fanIn*len(piece)); err != nil {
+		if err := d.Spend(ctx, slot.Pool, len(piece), fanIn); err != nil {
 			return false, err
 		}
 		lost, err := fetchShard(ctx, from.fetcher(), int(slot.Position), off, piece)
@@ -99,7 +101,8 @@ func (d *disk) rebuildFrom(ctx context.Context, slot shardstore.Slot, from *hold
 		if err := w.Write(piece, lost); err != nil {
 			return false, err
 		}
-		lostPages += len(lost)
+		lostPages, written = lostPages+len(lost), written+uint64(len(piece))
+		d.update(slot, func(s *slotState) { s.written += uint64(len(piece)) })
 	}
 	if lostPages == size/pageSize {
 		return false, errGone

@@ -15,6 +15,9 @@ import (
 func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 	d := r.v.Disks[id]
 	replace := fmt.Sprintf("to replace the disk, mount an empty file system at %s and run: ashlar disk replace %d", d.Path, id)
+	if user := r.pathUser(d); user != 0 {
+		replace = fmt.Sprintf("disk %d now uses its directory, so leave that mounted; to replace the disk, mount an empty file system at another directory and run: ashlar disk replace %d DIRECTORY", user, id)
+	}
 	if r.v.Seats(id) > 0 {
 		groups, _ := r.v.Choose(&wire.Explain{Disk: id}) // the disk exists
 		if damaged := r.damagedIfLost(groups, func(other ashlar.DiskID) bool { return other == id }); len(damaged) > 0 {

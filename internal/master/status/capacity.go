@@ -82,6 +82,9 @@ func (r *report) poolFilling(p *placement.Pool, c *ashlar.Capacity, size uint64)
 }
 
 func diskName(st *wire.DiskStatus) string {
+	if st.PathUsedBy != 0 {
+		return fmt.Sprintf("disk %d (formerly %s on %s)", st.ID, st.Path, st.Node)
+	}
 	return fmt.Sprintf("disk %d (%s on %s)", st.ID, st.Path, st.Node)
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -39,6 +40,7 @@ func (r *report) diskStatus(d *placement.Disk) (wire.DiskStatus, Disk) {
 		ID: uint32(d.ID), Path: d.Path, UUID: fmt.Sprintf("%x", d.UUID[:]), State: r.diskState(d, &in), Error: d.Failed,
 		Labels: d.Labels, Total: in.Total, Free: in.Free, Chunks: in.Chunks, Groups: r.v.Seats(d.ID),
 		Damaged: in.Damaged, Repaired: in.Repaired, Inherited: in.Inherited, Age: -1,
+		ReplacedBy: uint32(r.ReplacedBy[d.ID]), PathUsedBy: uint32(r.pathUser(d)),
 	}
 	r.addSpace(d, &st)
 	r.addShards(d, &st)
@@ -55,6 +57,28 @@ func (r *report) diskStatus(d *placement.Disk) (wire.DiskStatus, Disk) {
 		st.Node = n.Name
 	}
 	return st, in
+}
+
+// pathUser returns the disk that has taken over the directory of d, or 0. Among disks that are out of service,
+// the directory belongs to the one that the node has opened last.
+func (r *report) pathUser(d *placement.Disk) ashlar.DiskID {
+	if r.v.Serves(d.ID) {
+		return 0
+	}
+	user := d
+	for _, id := range r.v.DiskIDs() {
+		switch o := r.v.Disks[id]; {
+		case o.Node != d.Node || o.Path != d.Path:
+		case r.v.Serves(id):
+			return id
+		case o.Attached && !user.Attached, o.Attached == user.Attached && o.ID > user.ID:
+			user = o
+		}
+	}
+	if user == d {
+		return 0
+	}
+	return user.ID
 }
 
 func (r *report) diskList() {
@@ -76,17 +100,25 @@ func (r *report) diskList() {
 func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 	name := diskName(st)
 	why := fmt.Sprintf("; for details: ashlar why disk %d", d.ID)
+	outOfService := func(kind, what, revive string) {
+		next := r.lostDiskAdvice(d.ID) + why
+		if st.PathUsedBy == 0 {
+			r.risk(ofDisk(kind, st), warning, what, revive+"; "+next)
+		} else { // the disk cannot return where it was, and its error may say to check that directory
+			r.risk(ofDisk(kind, st), warning, name+" is out of service", next)
+		}
+	}
 	switch st.State {
 	case diskFailed:
-		r.risk(ofDisk(wire.RiskDiskFailed, st), warning, fmt.Sprintf("%s failed: %s", name, st.Error),
-			"check the kernel log; if the disk is healthy, repair and mount its file system and restart the node; "+r.lostDiskAdvice(d.ID)+why)
+		outOfService(wire.RiskDiskFailed, fmt.Sprintf("%s failed: %s", name, st.Error),
+			"check the kernel log; if the disk is healthy, repair and mount its file system and restart the node")
 	case diskStalled:
-		r.risk(ofDisk(wire.RiskDiskStalled, st), warning, fmt.Sprintf("%s %s", name, st.Error),
-			"the disk returns to service when it responds again; check the kernel log; "+r.lostDiskAdvice(d.ID)+why)
+		outOfService(wire.RiskDiskStalled, fmt.Sprintf("%s %s", name, st.Error),
+			"the disk returns to service when it responds again; check the kernel log")
 	case diskOffline:
 		if n := r.v.Nodes[d.Node]; n != nil && n.Up && !r.isRefused(d.ID) { // otherwise another problem names the cause
-			r.risk(ofDisk(wire.RiskDiskOffline, st), warning, name+" is offline, although its node is up",
-				"check the node's log and that the disk is mounted; the disk rejoins as soon as it is readable; "+r.lostDiskAdvice(d.ID)+why)
+			outOfService(wire.RiskDiskOffline, name+" is offline, although its node is up",
+				"check the node's log and that the disk is mounted; the disk rejoins as soon as it is readable")
 		}
 	case diskFull:
 		if st.Free == 0 { // otherwise it lacks inodes: see diskInodes

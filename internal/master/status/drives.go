@@ -18,7 +18,7 @@ func (r *report) drives() {
 	names := map[string]string{} // of the drives, by disk number
 	for i := range r.s.Disks {
 		d := &r.s.Disks[i]
-		d.Drives = r.Drives[r.v.Disks[ashlar.DiskID(d.ID)].UUID]
+		d.Drives = r.drivesOf(d)
 		names[fmt.Sprint(d.ID)] = driveNames(d.Drives)
 		r.smartRisk(d)
 	}
@@ -27,6 +27,33 @@ func (r *report) drives() {
 			p.Next += "; the disk is on " + names[p.Subject]
 		}
 	}
+}
+
+// drivesOf returns the recorded drives of a disk. The record of a disk that is out of service may be outdated, so it
+// loses the device names that disks in service now use. A drive that nothing else identifies is left out.
+func (r *report) drivesOf(st *wire.DiskStatus) (drives []ashlar.Drive) {
+	d := r.v.Disks[ashlar.DiskID(st.ID)]
+	if r.v.Serves(d.ID) {
+		return r.Drives[d.UUID]
+	}
+	var inUse []ashlar.Drive
+	for id, o := range r.v.Disks {
+		if o.Node == d.Node && (r.v.Serves(id) || uint32(id) == st.PathUsedBy) {
+			inUse = append(inUse, r.Drives[o.UUID]...)
+		}
+	}
+	for _, drive := range r.Drives[d.UUID] {
+		if drive.Serial != "" && slices.ContainsFunc(inUse, func(o ashlar.Drive) bool { return o.Serial == drive.Serial }) {
+			continue // it was formatted again, or it has another disk that works
+		}
+		if st.PathUsedBy != 0 || slices.ContainsFunc(inUse, func(o ashlar.Drive) bool { return o.Device == drive.Device }) {
+			drive.Device = "" // the new disk's record may not have arrived yet
+		}
+		if drive.Device != "" || drive.Serial != "" {
+			drives = append(drives, drive)
+		}
+	}
+	return drives
 }
 
 func driveNames(drives []ashlar.Drive) string {
@@ -49,11 +76,11 @@ func (r *report) smartRisk(d *wire.DiskStatus) {
 	case !r.v.Serves(id) && r.v.Holds(id):
 		next = r.lostDiskAdvice(id)
 	case r.isReplaced(id):
-	case d.Groups == 0 && (r.v.Draining(id) || !r.v.Serves(id)): // a disk in service must be drained first
+	case d.Groups+d.ShardSets == 0 && (r.v.Draining(id) || !r.v.Serves(id)): // a disk in service must be drained first
 		next = fmt.Sprintf("the disk holds no data; remove it, then replace the drive: ashlar disk remove %d", d.ID)
 	case len(failing) < len(d.Drives):
 		next = "if the drive is part of a redundant array, replace it there; otherwise " + next
 	}
 	r.risk(ofDisk(wire.RiskDiskSMART, d), warning,
-		fmt.Sprintf("SMART predicts the failure of drive %s under disk %d (%s on %s): %s", driveNames(failing), d.ID, d.Path, d.Node, failing[0].SMARTDetail), next)
+		fmt.Sprintf("SMART predicts the failure of drive %s under %s: %s", driveNames(failing), diskName(d), failing[0].SMARTDetail), next)
 }

@@ -94,14 +94,17 @@ func DataDirProblems(node string, total, free uint64) []wire.Risk {
 // still count as available.
 func (r *report) unresponsiveNode(n *placement.Node, why string) {
 	severity := warning
-	hasShards := func(id ashlar.DiskID) bool { return r.v.Disks[id].Node == n.ID && r.v.Positions(id) > 0 }
-	if len(r.v.GroupsOn(n.ID)) > 0 || slices.ContainsFunc(r.v.DiskIDs(), hasShards) {
+	if len(r.v.GroupsOn(n.ID)) > 0 || r.hasShards(n) {
 		severity = degraded
 		h := r.Chunkservers[n.ID]
 		r.s.Redundant = r.s.Redundant && !h.Disconnected && !h.NeverRenewed
 	}
 	r.risk(ofNode(wire.RiskNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its replicas may be unreachable", n.Name, why),
 		fmt.Sprintf("the node is marked down if it does not report for %s", r.Dead))
+}
+
+func (r *report) hasShards(n *placement.Node) bool {
+	return slices.ContainsFunc(r.v.DiskIDs(), func(id ashlar.DiskID) bool { return r.v.Disks[id].Node == n.ID && r.v.Positions(id) > 0 })
 }
 
 // ago formats the age of an operation time.
@@ -126,6 +129,9 @@ func (r *report) repairOutlook(n *placement.Node) string {
 			}
 			seats++
 		}
+	}
+	if seats == 0 && r.hasShards(n) {
+		return "do not empty its disks, because they hold shards"
 	}
 	if seats == 0 && r.MissedRestore[n.ID] {
 		return "do not empty its disks: they were missing when the metadata was restored, and may have newer data than the cluster (see " + MissedRestorePage + ")"

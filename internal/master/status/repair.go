@@ -1,6 +1,8 @@
 package status
 
 import (
+	"slices"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -17,33 +19,43 @@ func (r *report) rules(p *placement.Pool) wire.Repair {
 
 // repair adds the progress of repairs to each pool.
 func (r *report) repair() {
-	byID := map[uint32]*wire.Repair{}
-	for i := range r.s.Pools {
-		byID[r.s.Pools[i].ID] = &r.s.Pools[i].Repair
-	}
-	for _, g := range r.v.Groups {
-		p := byID[g.Pool]
-		if p == nil {
-			continue
-		}
-		busy := false
-		for _, m := range g.Members {
-			if m.State == ashlar.Syncing && r.v.Serves(m.Disk) {
-				x := r.progress[Replica{g.ID, m.Disk}]
-				busy = true
-				p.Left += x.Left
-				p.Done += x.Bytes
+	for i, p := range r.v.Pools {
+		out, shards := &r.s.Pools[i].Repair, r.rebuilds[p.ID]
+		out.ShardSets, out.Done, out.Left = shards.Sets, shards.Done, shards.Left
+		restores, drains := shards.Restores, shards.Drains
+		for _, g := range r.v.Groups {
+			if g.Pool == p.ID && r.addProgress(out, g) {
+				state := r.groupState(g, p, nil)
+				restores = restores || state != healthy && state != moving
+				drains = drains || slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return r.v.Disks[m.Disk] != nil && r.v.Draining(m.Disk) })
 			}
 		}
-		if busy {
-			p.Groups++
-		}
-	}
-	for _, p := range byID {
-		if p.Groups == 0 || p.Paused {
+		switch {
+		case !out.Active():
 			continue
+		case restores:
+			out.Reason = ashlar.RepairRestore
+		case drains:
+			out.Reason = ashlar.RepairDrain
+		default:
+			out.Reason = ashlar.RepairRebalance
 		}
-		p.Rate = uint64(r.speed)
-		p.Time = r.done.Seconds() // the pools share the speed
+		if !p.Paused {
+			out.Rate, out.Time = uint64(r.speed), r.done.Seconds() // the pools share the speed
+		}
 	}
+}
+
+// addProgress adds the replicas of a group that are catching up, and reports whether there are any.
+func (r *report) addProgress(out *wire.Repair, g *placement.Group) (busy bool) {
+	for _, m := range g.Members {
+		if m.State == ashlar.Syncing && r.v.Serves(m.Disk) {
+			x := r.progress[Replica{g.ID, m.Disk}]
+			out.Left, out.Done, busy = out.Left+x.Left, out.Done+x.Bytes, true
+		}
+	}
+	if busy {
+		out.Groups++
+	}
+	return busy
 }

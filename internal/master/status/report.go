@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/tiering"
 	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -37,9 +38,10 @@ type report struct {
 	s *wire.Status
 
 	progress map[Replica]wire.SyncProgress
-	speed    float64       // of all repairs, in bytes per second
-	left     uint64        // bytes to copy in pools whose repair is not paused
-	done     time.Duration // the estimated time for that, or 0
+	rebuilds map[uint32]tiering.Rebuild // by pool
+	speed    float64                    // of all repairs, in bytes per second
+	left     uint64                     // bytes to copy in pools whose repair is not paused
+	done     time.Duration              // the estimated time for that, or 0
 }
 
 func newReport(f *Facts) *report {
@@ -47,6 +49,9 @@ func newReport(f *Facts) *report {
 		Cluster: f.Cluster.String(), History: uint32(f.History), Leader: f.Leader,
 		Term: f.Term, Committed: f.Raft.Commit, Redundant: true, Problems: []wire.Risk{},
 	}}
+	if f.Tiers != nil {
+		r.rebuilds = f.Tiers.Rebuilds()
+	}
 	var senders []repairSource
 	for _, id := range slices.Sorted(maps.Keys(f.Chunkservers)) {
 		s := f.Chunkservers[id]
@@ -54,6 +59,11 @@ func newReport(f *Facts) *report {
 		for k, p := range s.Progress {
 			if r.progress[k] = p; r.isRepairing(k) {
 				c.left += p.Left
+			}
+		}
+		for pool, rebuild := range r.rebuilds {
+			if !r.v.Pool(pool).Paused {
+				c.left += rebuild.LeftByNode[id] // the receiver of a shard does the work
 			}
 		}
 		senders = append(senders, c)

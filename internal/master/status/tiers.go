@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -65,16 +66,17 @@ func (r *report) shardSets(h *tiering.Health) {
 		if h.LastShards > 0 {
 			severity, what = atRisk, fmt.Sprintf("%s, and %d of them have none to spare", what, h.LastShards)
 		}
-		if h.TooFewShards > 0 {
-			what += fmt.Sprintf("; some data in %d of them may be unreadable", h.TooFewShards)
-		}
 		add(wire.RiskShardsDegraded, severity, what, r.rebuildAdvice(h, h.Degraded))
 	}
 	if h.Unsafe.Sets > 0 {
 		add(wire.RiskShardsMisplaced, degraded, fmt.Sprintf("%s have too many shards on one drive or in one %v", some(h.Unsafe), h.Pool.Domain), r.rebuildAdvice(h, h.Unsafe))
 	}
-	if h.Blocked > 0 {
-		add(wire.RiskShardsBlocked, atRisk, fmt.Sprintf("%d stripes of pool %s cannot be rebuilt, because too few of their shards are reachable and intact", h.Blocked, h.Pool.Name),
+	if h.Blocked > 0 || h.TooFewShards > 0 {
+		what := fmt.Sprintf("%d stripes of pool %s cannot be rebuilt", h.Blocked, h.Pool.Name)
+		if h.Blocked == 0 {
+			what = "some stripes in " + some(tiering.Trouble{Sets: h.TooFewShards}) + " may be unreadable"
+		}
+		add(wire.RiskShardsBlocked, atRisk, what+", because too few of their shards are reachable and intact",
 			"bring back every node and disk that is out of service, and erase none of them; if they are permanently lost, remove them with --force, and see `ashlar lost blocks`")
 	}
 }
@@ -95,10 +97,14 @@ func (r *report) rebuildAdvice(h *tiering.Health, t tiering.Trouble) string {
 	switch {
 	case h.Pool.Paused:
 		return "shards are not rebuilt or moved while repair is paused; to continue it: ashlar repair resume " + h.Pool.Name
+	case (t.Stuck || h.NoLayout != "") && t.Waiting && slices.ContainsFunc(t.Absent, func(id ashlar.DiskID) bool { return r.ReplacedBy[id] == 0 }): // their problems have the advice
+		return "the rebuild is waiting for " + r.absentNames(t.Absent) + " to return, or for a replacement disk with free space"
 	case t.Stuck:
-		return "no other disk can take the shards: " + lackOfDisks(h) + "; bring back what is out of service, or mount another disk and run: ashlar disk add NODE DIRECTORY"
+		return "no other disk can take the shards: " + lackOfDisks(h) + "; mount another disk and run: ashlar disk add NODE DIRECTORY"
 	case t.Waiting:
 		return "the rebuild is waiting for " + r.absentNames(t.Absent) + " to return, or for the pool's repair-after time to pass"
+	case r.done > 0:
+		return fmt.Sprintf("the shards are being rebuilt or moved: about %s to copy, done in about %s", config.FormatSize(h.RebuildBytes), r.done.Round(time.Second))
 	}
 	return fmt.Sprintf("the shards are being rebuilt or moved: about %s to copy", config.FormatSize(h.RebuildBytes))
 }

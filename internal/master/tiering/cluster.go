@@ -23,6 +23,8 @@ import (
 type Cluster struct {
 	// LossRecorded says that an accepted loss has a record, which keeps the shards of its groups.
 	LossRecorded bool
+	// RebuildSizes is the result of the method NextRebuildSizes in the last round.
+	RebuildSizes map[uint32]uint64
 
 	v       *placement.View
 	f       *placement.Facts

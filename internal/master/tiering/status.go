@@ -199,10 +199,10 @@ func (c *Cluster) describeRisks(p *pool, s *placement.ShardSet, state state, h *
 // bytesLeft estimates the bytes that a member has yet to copy or rebuild.
 func (c *Cluster) bytesLeft(s *placement.ShardSet, member placement.Holder) uint64 {
 	held, _ := c.holding(s, member)
-	if member.Whole {
+	if member.Whole || held.MissingBytes > 0 {
 		return held.MissingBytes
 	}
-	return max(held.MissingBytes, c.positionBytes(s)-held.Bytes)
+	return c.positionBytes(s) - held.Bytes // it has not compared its shards yet
 }
 
 func (c *Cluster) describeLayout(p *pool, h *Health) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
@@ -46,12 +47,14 @@ type problem struct {
 	wire.Risk
 	URL    string // of what it is about, or ""
 	Advice []phrase
+	// Consequences end with the problem, so they need no advice of their own.
+	Consequences []wire.Risk
 }
 
 type repair struct {
-	Pool, Text, Until string
-	Meter             meter
-	Actions           []link
+	Reason, Title, Text, Until string
+	Meter                      meter
+	Actions                    []link
 }
 
 // figure is a number that matters, perhaps with a bar of its parts.
@@ -73,7 +76,7 @@ type tile struct {
 	Roles            []string
 	Disks            []slot
 	Free             uint64
-	Unwell           int // of its disks
+	Unwell, Draining int // of its disks; drained disks count as draining
 	severity         table.Severity
 }
 
@@ -96,8 +99,8 @@ func (v *visit) overview() any {
 	if _, causes, found := strings.Cut(v.report.Headline(), ": "); found {
 		o.State, o.Verdict = "warning", [2]string{"The cluster works, but has no redundancy", "One failure can lose data: " + causes + "."}
 	}
-	for _, p := range health.CausesFirst(v.report.Problems) {
-		o.Problems = append(o.Problems, problem{p, pageOf(p), v.advice(p.Next)})
+	for _, p := range health.Incidents(v.report.Problems) {
+		o.Problems = append(o.Problems, problem{p.Risk, pageOf(p.Risk), v.advice(p.Next), p.Consequences})
 	}
 	if len(o.Problems) > problemsShown {
 		o.Problems, o.More = o.Problems[:problemsShown], o.Problems[problemsShown:]
@@ -107,7 +110,7 @@ func (v *visit) overview() any {
 		return o
 	}
 	for _, p := range v.report.Pools {
-		if p.Repair.Groups > 0 || p.Repair.Paused {
+		if p.Repair.Active() || p.Repair.Paused {
 			o.Repairs = append(o.Repairs, v.repair(p))
 		}
 	}
@@ -135,11 +138,17 @@ func pageOf(p wire.Risk) string {
 	return pagesOf[kind]
 }
 
+// repairTitles has the heading for each value of ashlar.Repair.Reason.
+var repairTitles = map[string]string{
+	ashlar.RepairRestore: "Repairing pool ", ashlar.RepairDrain: "Draining disks of pool ", ashlar.RepairRebalance: "Rebalancing pool ",
+}
+
 func (v *visit) repair(p wire.PoolStatus) repair {
 	r, act := p.Repair, action{"Pause", "repair pause: {}"}
+	reason := cmp.Or(r.Reason, ashlar.RepairRestore)
 	out := repair{
-		Pool: p.Name, Meter: meter{table.Percent(r.Done, r.Done+r.Left), "busy"}, Until: "no estimate yet",
-		Text: fmt.Sprintf("%d groups, %s copied, about %s to go at %s/s", r.Groups, config.FormatSize(r.Done), config.FormatSize(r.Left), config.FormatSize(r.Rate)),
+		Reason: reason, Title: repairTitles[reason] + p.Name, Meter: meter{table.Percent(r.Done, r.Done+r.Left), "busy"}, Until: "no estimate yet",
+		Text: fmt.Sprintf("%s, %s copied, about %s to go at %s/s", r.Subject(), config.FormatSize(r.Done), config.FormatSize(r.Left), config.FormatSize(r.Rate)),
 	}
 	if left := time.Duration(r.Time) * time.Second; r.Paused {
 		out.Until, out.Meter.Tone, act = "paused", "warn", action{"Resume", "repair resume: {}"}
@@ -230,11 +239,14 @@ func tiles(r *health.Report) []*tile {
 			continue
 		}
 		s := slot{fmt.Sprintf("disk %d, %s: %s", d.ID, d.Path, d.State), meter{100, toneOf(d.State)}}
-		if d.State == "ok" {
+		switch table.SeverityOf(d.State) {
+		case table.Good:
 			s.meter = *meterOf(table.Percent(d.Total-min(d.Free, d.Total), d.Total))
 			s.Text += fmt.Sprintf(", %d%% used", s.Percent)
 			t.Free += d.Free
-		} else {
+		case table.Busy:
+			t.Draining++
+		default:
 			t.Unwell++
 		}
 		t.Disks = append(t.Disks, s)

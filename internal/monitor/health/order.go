@@ -38,6 +38,11 @@ var causes = map[string][]string{
 	wire.RiskGroupsReadOnly:    replicasAway,
 	wire.RiskGroupsOneCopy:     slices.Concat(replicasAway, []string{wire.RiskDomainShared}),
 	wire.RiskGroupsDegraded:    slices.Concat(replicasAway, []string{wire.RiskDomainShared}),
+	wire.RiskShardsUnavailable: replicasAway,
+	wire.RiskShardsBlocked:     replicasAway,
+	wire.RiskShardsDegraded:    replicasAway,
+	wire.RiskTierPaused:        slices.Concat(replicasAway, []string{wire.RiskDiskFull}),
+	wire.RiskTierRetaining:     replicasAway,
 	wire.RiskSchedule:          {wire.RiskGroupsUnavailable, wire.RiskGroupsReadOnly, wire.RiskDiskFull, wire.RiskDiskInodes},
 	wire.RiskBackupJobFailed:   {wire.RiskGroupsUnavailable, wire.RiskGroupsReadOnly},
 	wire.RiskBackupJobOverdue:  {wire.RiskBackupJobFailed},
@@ -87,6 +92,39 @@ func CausesFirst(problems []wire.Risk) []wire.Risk {
 	for i, p := range problems {
 		listCauses(p.Kind)
 		list(i)
+	}
+	return out
+}
+
+// Incident is a problem with the problems that end when it is resolved.
+type Incident struct {
+	wire.Risk
+	Consequences []wire.Risk
+}
+
+var (
+	// outages are the kinds whose advice also resolves their consequences.
+	outages = slices.Concat(nodeAway, []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskOffline, wire.RiskDiskRefused})
+	// ofNodes follow only from the outage of a node, and ofStorage also from that of a disk.
+	ofNodes   = []string{wire.RiskMasterDown, wire.RiskMastersNoSpare, wire.RiskGatewaySilent, wire.RiskGatewaysNoSpare}
+	ofStorage = []string{wire.RiskGroupsOneCopy, wire.RiskGroupsDegraded, wire.RiskShardsDegraded, wire.RiskTierPaused, wire.RiskTierRetaining}
+)
+
+// Incidents returns the problems in the order of [CausesFirst], with missing redundancy listed under the first
+// outage that can explain it. Unavailable data is always an incident of its own.
+func Incidents(problems []wire.Risk) (out []Incident) {
+	for _, p := range CausesFirst(problems) {
+		i := slices.IndexFunc(out, func(cause Incident) bool {
+			if slices.Contains(ofNodes, p.Kind) {
+				return slices.Contains(nodeAway, cause.Kind) && (p.Node == "" || p.Node == cause.Node)
+			}
+			return slices.Contains(ofStorage, p.Kind) && slices.Contains(outages, cause.Kind)
+		})
+		if i < 0 {
+			out = append(out, Incident{Risk: p})
+		} else {
+			out[i].Consequences = append(out[i].Consequences, p)
+		}
 	}
 	return out
 }

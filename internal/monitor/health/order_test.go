@@ -24,6 +24,7 @@ func TestOnlyACauseMovesInFrontOfAWorseProblem(t *testing.T) {
 		"groups_one_copy masters_no_spare clock_skew master_down node_down": "node_down groups_one_copy master_down masters_no_spare clock_skew",
 		"groups_unavailable disk_failed disk_failed disk_smart":             "disk_smart disk_failed disk_failed groups_unavailable",
 		"groups_unavailable disk_smart of_a_later_release":                  "groups_unavailable disk_smart of_a_later_release",
+		"shards_degraded tier_paused disk_failed":                           "disk_failed shards_degraded tier_paused",
 		"no_leader master_stopped":                                          "master_stopped no_leader",
 	} {
 		if got := strings.Join(orderOf(strings.Fields(worstFirst)), " "); got != want {
@@ -41,5 +42,22 @@ func TestEveryCauseIsListedBeforeItsConsequences(t *testing.T) {
 				t.Errorf("%s is not listed before %s", cause, kind)
 			}
 		}
+	}
+}
+
+func TestAnOutageAndItsConsequencesAreOneIncident(t *testing.T) {
+	var got []string
+	for _, i := range Incidents([]wire.Risk{
+		{Kind: wire.RiskShardsUnavailable}, {Kind: wire.RiskShardsDegraded}, {Kind: wire.RiskMastersNoSpare}, {Kind: wire.RiskTierPaused},
+		{Kind: wire.RiskMasterDown, Node: "n1"}, {Kind: wire.RiskMasterDown, Node: "n2"}, {Kind: wire.RiskNodeDown, Node: "n2"},
+	}) {
+		kinds := i.Kind
+		for _, p := range i.Consequences {
+			kinds += " " + p.Kind
+		}
+		got = append(got, kinds)
+	}
+	if want := []string{"node_down shards_degraded master_down masters_no_spare tier_paused", "shards_unavailable", "master_down"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -55,7 +55,7 @@ func adviseRemoval(st *wire.Status) {
 			continue // node_down has the advice
 		}
 		commands := "ashlar node remove " + p.Node
-		if slices.ContainsFunc(st.Disks, func(d wire.DiskStatus) bool { return d.Node == p.Node && d.Groups > 0 }) {
+		if slices.ContainsFunc(st.Disks, func(d wire.DiskStatus) bool { return d.Node == p.Node && d.Groups+d.ShardSets > 0 }) {
 			commands = fmt.Sprintf("ashlar node drain %s --wait && %s", p.Node, commands)
 		}
 		p.Next += "; if the node is permanently lost: " + commands

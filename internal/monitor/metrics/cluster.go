@@ -72,7 +72,7 @@ var (
 	poolFullIn      = ofCluster.gauge("ashlar_pool_full_in_seconds", "Estimated time until the pool is full. Absent if the pool does not grow, or if the history is too short.", "pool")
 	poolReplicas    = ofCluster.gauge("ashlar_pool_replicas", "The pool's replica count.", "pool")
 	groups          = ofCluster.gauge("ashlar_groups", "Number of the pool's placement groups in each state"+oneOf(groupStates), "pool", "state")
-	repairPending   = ofCluster.gauge("ashlar_repair_pending_bytes", "Estimated amount of data that running repairs still have to copy.", "pool")
+	repairPending   = ofCluster.gauge("ashlar_repair_pending_bytes", "Estimated amount of data that running repairs still have to copy, including shards.", "pool")
 	repairRemaining = ofCluster.gauge("ashlar_repair_remaining_seconds", "Estimated time until repair finishes, or 0 if there is no estimate.", "pool")
 	volumeUsed      = ofCluster.gauge("ashlar_volume_used_bytes", "Total size of the files in the volume.", "volume", "pool")
 	volumeInodes    = ofCluster.gauge("ashlar_volume_inodes", "Number of files and directories in the volume.", "volume", "pool")

@@ -40,9 +40,10 @@ type Manager struct {
 	// lossRecorded is tiering.Cluster.LossRecorded as of the last round.
 	lossRecorded atomic.Bool
 
-	mu      sync.Mutex // a leaf
-	reports tiering.Reports
-	sent    map[ashlar.NodeID]*wire.TierMap // the last map that each node was sent
+	mu           sync.Mutex // a leaf
+	reports      tiering.Reports
+	rebuildSizes map[uint32]uint64               // see tiering.Cluster; the map never changes
+	sent         map[ashlar.NodeID]*wire.TierMap // the last map that each node was sent
 
 	// Only the task uses these fields.
 	planner   tiering.Planner
@@ -74,10 +75,10 @@ func (f *Manager) Totals() *tiering.Totals { return f.totals.Load() }
 // Cluster joins a view with the latest reports.
 func (f *Manager) Cluster(v *placement.View, facts *placement.Facts) *tiering.Cluster {
 	f.mu.Lock()
-	reports := f.reports.Clone()
+	reports, sizes := f.reports.Clone(), f.rebuildSizes
 	f.mu.Unlock()
 	c := tiering.NewCluster(v, facts, reports)
-	c.LossRecorded = f.lossRecorded.Load()
+	c.LossRecorded, c.RebuildSizes = f.lossRecorded.Load(), sizes
 	return c
 }
 
@@ -132,6 +133,10 @@ func (f *Manager) round(ctx context.Context) error {
 		f.lossRecorded.Store(loss.ID != 0)
 	}
 	f.totals.Store(c.Totals())
+	sizes := c.NextRebuildSizes()
+	f.mu.Lock()
+	f.rebuildSizes = sizes
+	f.mu.Unlock()
 	if m, last := c.Map(forgotten, scrub), f.tierMap.Load(); last == nil || last.Digest != m.Digest {
 		f.tierMap.Store(m)
 	}
