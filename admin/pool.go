@@ -20,8 +20,8 @@ const DefaultRepairBandwidth = ^uint64(0)
 // PoolOptions configure a pool. A zero field selects the default in [Conn.CreatePool], and keeps the
 // current value in [Conn.UpdatePool].
 type PoolOptions struct {
-	// Replicas is the number of replicas, at most ashlar.ReplicasMax. The default is 2, or 3 as soon as
-	// the pool's disks span three failure domains.
+	// Replicas is the number of replicas, at most ashlar.ReplicasMax. It must not exceed the failure
+	// domains of the pool's disks, unless there are no such disks yet. The default rises with them to 3.
 	Replicas uint8
 	// WriteMin is the number of replicas that must acknowledge a write. If it is zero, it follows
 	// Replicas, also in an update: it is 2 with three or more replicas, and otherwise 1.
@@ -38,7 +38,7 @@ type PoolOptions struct {
 	// Force allows an update that lowers Replicas, WriteMin or Domain of a pool in use. Since 0.16.0.
 	Force bool
 	// Provisional keeps the status reporting the pool if Replicas and WriteMin are below their defaults.
-	// Without it, such values count as a decision. Since 0.16.0.
+	// Without it, such values count as a decision. It also allows more replicas than failure domains. Since 0.16.0.
 	Provisional bool
 }
 

@@ -156,7 +156,7 @@ type poolOptions struct {
 
 func (o *poolOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint8Var(&o.replicas, "replicas", 0, "number of replicas, 1 to 5"+createDefault(c, "3, or 2 until the pool has three failure domains"))
+	f.Uint8Var(&o.replicas, "replicas", 0, "number of replicas, 1 to 5"+createDefault(c, "3, or fewer until the pool has three failure domains"))
 	f.Uint8Var(&o.writeMin, "write-min", 0, "minimum number of replicas that must store a write before it is acknowledged"+createDefault(c, "2 with three or more replicas, otherwise 1"))
 	f.StringVar(&o.domain, "domain", "", "failure domain: put each replica on a different disk, node or rack"+createDefault(c, "node"))
 	f.StringVar(&o.limit, "repair-bandwidth", "", "bytes per second that each node may send for repair and rebalancing, such as 50MiB; \"default\" selects 200MiB")
@@ -215,8 +215,9 @@ func newPoolCreateCmd(g *global) *cobra.Command {
 	var o poolOptions
 	c := &cobra.Command{
 		Use: "create POOL", Short: "create a pool",
-		Long: `Creates a pool. Without --labels, it uses all disks. It can store data once
-matching disks span --write-min failure domains.
+		Long: `Creates a pool. Without --labels, it uses all disks. The command fails if the
+matching disks span fewer failure domains than --replicas. If no disk matches
+yet, the pool can store data once they span --write-min failure domains.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool create fast --labels ssd
@@ -259,7 +260,8 @@ func newPoolSetCmd(g *global) *cobra.Command {
 		Use: "set POOL", Short: "change the settings of a pool",
 		Long: `Changes the settings of a pool while it is in use. Settings that you do not give
 stay unchanged. Replicas are added, moved or removed in the background. "ashlar
-repair status" shows the copying.
+repair status" shows the copying. The command fails if the pool would have more
+replicas than failure domains. Nodes that are down count.
 
 If you give --replicas alone, write-min follows it. With three or more replicas,
 write-min rises to 2 as soon as all data has two replicas. With fewer, it is 1.

@@ -143,11 +143,11 @@ func TestAdviceForASharedRackWorksOnEveryRecommendedLayout(t *testing.T) {
 			s.racks[name] = "r1"
 			s.startChunkserver(name)
 		}
-		s.setPool(wire.SetPool{Domain: ashlar.DomainRack})
+		s.overcommitPool(wire.SetPool{Domain: ashlar.DomainRack})
 		s.Follow(s.Problem(wire.RiskDomainShared, "accept less protection").Next)
 		s.healthy()
 		if len(s.peers) > 1 {
-			s.setPool(wire.SetPool{Domain: ashlar.DomainRack})
+			s.overcommitPool(wire.SetPool{Domain: ashlar.DomainRack})
 			s.Follow(s.Problem(wire.RiskMastersShareRack, "run masters in at least three racks").Next)
 			s.healthy()
 		}
@@ -192,7 +192,7 @@ func TestAdviceForASlowNodeNamesNoDrainIntoFullDisksOnAnyRecommendedLayout(t *te
 func TestAdviceForAnUnencryptedDiskWorksOnEveryRecommendedLayout(t *testing.T) {
 	onLayouts(t, 1, func(s *diskSite, _ bool) {
 		s.servers[0].handle((&wire.GetEncryption{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
-			locations, err := json.Marshal([]ashlar.StorageLocation{{Node: "s1", Kind: ashlar.LocationDisk, Path: "/disk", State: ashlar.LocationPlain}})
+			locations, err := json.Marshal([]ashlar.StorageLocation{{Node: "s1", Kind: ashlar.LocationDisk, Path: "/disk1", State: ashlar.LocationPlain}})
 			return &wire.EncryptionReport{Locations: locations}, err
 		})
 		if err := state.Change(s.ctx(), s.adminConn(), wire.EncryptionDocument, func(e *wire.EncryptionSettings) { e.Required = true }); err != nil {

@@ -45,6 +45,12 @@ func (c *cluster) setPool(m wire.SetPool) {
 	c.do(c.dial("admin"), &wire.ChangePool{SetPool: m, Force: true}, nil)
 }
 
+// overcommitPool makes a change for which the pool has too few failure domains, as the loss of hardware would.
+func (c *cluster) overcommitPool(m wire.SetPool) {
+	m.Name, m.Update = "default", true
+	c.do(c.dial("admin"), &wire.ChangePool{SetPool: m, Force: true, Provisional: true}, nil)
+}
+
 func TestAdviceForAPoolWithOneReplicaLeadsToAHealthyCluster(t *testing.T) {
 	for _, x := range []struct {
 		domain       ashlar.Domain
@@ -78,7 +84,7 @@ func TestAdviceForTooFewFailureDomainsLeadsToAHealthyCluster(t *testing.T) {
 		t.Run(x.flags, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, _ := newPool(t, wire.SetPool{Replicas: x.replicas, WriteMin: x.writeMin, Domain: ashlar.DomainDisk}, x.nodes, 2)
-				c.setPool(wire.SetPool{Domain: ashlar.DomainNode})
+				c.overcommitPool(wire.SetPool{Domain: ashlar.DomainNode})
 				a := c.administrator()
 				a.Follow(a.Problem(wire.RiskDomainShared, "cannot be moved apart, because .*accept less protection: ashlar pool set default "+x.flags+" --force$").Next)
 				a.Healthy(wire.RiskMastersCount)
@@ -214,7 +220,7 @@ func TestAdviceForDisksOnOneDriveLeadsToAHealthyCluster(t *testing.T) {
 		a.Follow(problem.Next)
 		a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
 
-		c.setPool(wire.SetPool{Replicas: 2})
+		c.overcommitPool(wire.SetPool{Replicas: 2})
 		a.Problem(wire.RiskDomainShared, "\n.*add a disk on another drive")
 		servers[0].stop()
 		share(c.fakeServerAt("s1", servers[0].addr, 2, 1, 2, 3))

@@ -122,7 +122,7 @@ func TestAPoolCreatedDuringMaintenanceGetsTheSafeDefaults(t *testing.T) {
 		}{
 			{admin.PoolOptions{}, 3, 2},
 			{admin.PoolOptions{Domain: ashlar.DomainDisk}, 3, 2},
-			{admin.PoolOptions{Replicas: 5}, 5, 2},
+			{admin.PoolOptions{Replicas: 3}, 3, 2},
 			{admin.PoolOptions{Replicas: 3, WriteMin: 1}, 3, 1},
 			{admin.PoolOptions{Replicas: 2}, 2, 1},
 			{admin.PoolOptions{Labels: []string{"none"}}, 2, 1},
@@ -235,6 +235,36 @@ func TestWriteMinFollowsTheReplicasWithoutStoppingWrites(t *testing.T) {
 		a.Healthy(wire.RiskMastersCount)
 		s.update(admin.PoolOptions{Replicas: 3})
 		s.want("default", 3, 2)
+	})
+}
+
+func TestAPoolGetsNoMoreReplicasThanFailureDomains(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newGrowingSite(t, 0, 1)
+		s.create("auto", admin.PoolOptions{})
+		s.want("auto", 1, 1)
+		s.create("early", admin.PoolOptions{Replicas: 4, Labels: []string{"ssd"}}) // its disks are yet to come
+		s.addNode()
+		s.awaitRedundancy()
+		s.want("auto", 2, 1)
+		if err := s.conn.SetDiskLabels(s.ctx(), 1, []string{"ssd"}); err != nil {
+			t.Fatal(err)
+		}
+		for i, err := range []error{
+			s.conn.UpdatePool(s.ctx(), "default", admin.PoolOptions{Replicas: 3, Force: true}),
+			s.conn.UpdatePool(s.ctx(), "default", admin.PoolOptions{Labels: []string{"ssd"}}),
+			s.conn.UpdatePool(s.ctx(), "early", admin.PoolOptions{Replicas: 5}),
+			s.conn.CreatePool(s.ctx(), "new", admin.PoolOptions{Replicas: 3}),
+			s.conn.CreatePool(s.ctx(), "new", admin.PoolOptions{WriteMin: 3}),
+		} {
+			if !errors.Is(err, ashlar.Invalid) || !strings.Contains(err.Error(), "nodes, but the pool's disks span only") {
+				t.Errorf("change %d returned %v", i, err)
+			}
+		}
+		s.want("default", 2, 1)
+		if err := s.conn.UpdatePool(s.ctx(), "early", admin.PoolOptions{Replicas: 3, RepairAfter: time.Hour}); err != nil {
+			t.Errorf("a pool that lacks failure domains cannot be improved: %v", err)
+		}
 	})
 }
 

@@ -20,6 +20,10 @@ func (f *File) FitPools(st *ashlar.Status) (notes []string) {
 			disks[i].Labels = want.Labels
 		}
 	}
+	racked := slices.Clone(st.Nodes) // nodes without a rack may all be in one
+	for i := range racked {
+		racked[i].Rack = cmp.Or(racked[i].Rack, "unknown rack")
+	}
 	for _, raw := range f.items[poolKind.name] {
 		p, _ := poolKind.decode(raw, nil)
 		if len(p.Labels) > 0 && countDomains(p, disks, st.Nodes) == 0 {
@@ -27,7 +31,7 @@ func (f *File) FitPools(st *ashlar.Status) (notes []string) {
 			p.Labels = nil
 			delete(raw, "labels")
 		}
-		if p.Domain == ashlar.DomainRack.String() && countDomains(p, disks, st.Nodes) < int(p.Replicas) {
+		if p.Domain == ashlar.DomainRack.String() && countDomains(p, disks, racked) < int(p.Replicas) {
 			notes = append(notes, fmt.Sprintf("pool %s spreads its replicas over nodes, because there are too few racks", p.Name))
 			p.Domain = ashlar.DomainNode.String()
 			raw["domain"] = p.Domain
@@ -62,7 +66,7 @@ func disksByDomain(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus
 		case ashlar.DomainDisk.String():
 			domains[fmt.Sprint(d.ID)]++
 		case ashlar.DomainRack.String():
-			domains[racks[d.Node]]++
+			domains[cmp.Or(racks[d.Node], "node "+d.Node)]++ // a node without a rack is a failure domain of its own
 		default:
 			domains[d.Node]++
 		}

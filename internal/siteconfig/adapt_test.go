@@ -23,6 +23,7 @@ pool = [
 		t.Fatal(err)
 	}
 	st := &ashlar.Status{Disks: []ashlar.DiskStatus{{Node: "a", Path: "/d", State: "ok"}, {Node: "b", Path: "/d", State: "ok"}}}
+	st.Nodes = []ashlar.NodeStatus{{Name: "a"}, {Name: "b"}}
 	known := []string{"a", "b"}
 	want := []string{
 		`pool fast uses all disks, because none has the labels ["ssd"]`,

@@ -28,7 +28,9 @@ var diskKind = &kind[disk]{
 	nameOf:   func(d *disk) string { return d.Node + ":" + d.Path },
 	blank:    func(d *disk) bool { return len(d.Labels) == 0 },
 	read: func(_ context.Context, c *cluster) ([]disk, error) {
-		return convert(c.status.Disks, func(d *ashlar.DiskStatus) disk { return disk{d.Node, d.Path, d.Labels, ashlar.DiskID(d.ID)} }), nil
+		// A disk is named by its path, which a replaced disk has passed on.
+		disks := slices.DeleteFunc(slices.Clone(c.status.Disks), func(d ashlar.DiskStatus) bool { return d.PathUsedBy != 0 })
+		return convert(disks, func(d *ashlar.DiskStatus) disk { return disk{d.Node, d.Path, d.Labels, ashlar.DiskID(d.ID)} }), nil
 	},
 	check: func(_ context.Context, r *review, want, have *disk) error {
 		if have == nil {
@@ -146,6 +148,7 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 	}
 	err := cmp.Or(checkNames("name", want.Name), checkNames("label", want.Labels...),
 		checkInterval("repair_after", want.RepairAfter), checkBandwidth("repair_bandwidth", want.RepairBandwidth))
+	err = cmp.Or(err, r.checkDomains(want, have))
 	if r.imagePools[want.Name] = err == nil && want.ImageTrash != nil; err != nil || have == nil {
 		return err
 	}
@@ -161,6 +164,19 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 		}
 	}
 	return checkTrash(r, want.ImageTrash, have.ImageTrash, have.trashEntries)
+}
+
+// checkDomains fails if a pool would get more replicas than it has failure domains. The masters make the
+// final decision, because only they know which disks share a drive.
+func (r *review) checkDomains(want, have *pool) error {
+	st, lacking := r.live.status, 0
+	if have != nil {
+		lacking = int(have.Replicas) - countDomains(have, r.disks, st.Nodes)
+	}
+	if why := want.redundancy().Shortage(countDomains(want, r.disks, st.Nodes), lacking); why != "" && !r.options.Restoring {
+		return errors.New(why)
+	}
+	return nil
 }
 
 // LabelWarning returns a warning if no disk has all labels of a pool, and otherwise "".

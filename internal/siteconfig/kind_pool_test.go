@@ -29,12 +29,31 @@ func reviewPool(t *testing.T, settings string, have *pool, o Options) (*pool, er
 func TestLessRedundancyNeedsForce(t *testing.T) {
 	have := &pool{Name: "p", Domain: "node", Replicas: 3, WriteMin: 2}
 	for settings, less := range map[string]bool{
-		"replicas = 2": true, "write_min = 1": true, "domain = 'disk'": true, "replicas = 4": false, "write_min = 3": false, "domain = 'rack'": false,
+		"replicas = 2": true, "write_min = 1": true, "domain = 'disk'": true, "write_min = 3": false, "domain = 'rack'": false,
 	} {
 		for _, force := range []bool{false, true} {
 			if _, err := reviewPool(t, settings, have, Options{Force: force}); (err != nil) != (less && !force) {
 				t.Errorf("%s, force %t: %v", settings, force, err)
 			}
+		}
+	}
+}
+
+func TestAPoolOfAFileGetsNoMoreReplicasThanFailureDomains(t *testing.T) {
+	for _, x := range []struct {
+		settings string
+		have     *pool
+		refused  bool
+	}{
+		{"replicas = 4", nil, true},
+		{"replicas = 4", &pool{Name: "p", Domain: "node", Replicas: 3, WriteMin: 2}, true},
+		{"domain = 'node'", &pool{Name: "p", Domain: "disk", Replicas: 4, WriteMin: 2}, true},
+		{"replicas = 4", &pool{Name: "p", Domain: "node", Replicas: 4, WriteMin: 2}, false},
+		{"replicas = 4, domain = 'disk'", nil, false},
+		{"replicas = 4, labels = ['later']", nil, false},
+	} {
+		if _, err := reviewPool(t, x.settings, x.have, Options{Force: true}); (err != nil) != x.refused {
+			t.Errorf("%s in %+v: %v", x.settings, x.have, err)
 		}
 	}
 }

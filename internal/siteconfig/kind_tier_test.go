@@ -14,7 +14,8 @@ import (
 func threeByTwo(tiers ...ashlar.TierStatus) *ashlar.Status {
 	st := &ashlar.Status{Pools: []ashlar.PoolStatus{{Name: "p", Replicas: 3, Domain: "node"}}, Tiers: tiers, Upgrade: &ashlar.UpgradeStatus{}}
 	for _, node := range []string{"a", "b", "c"} {
-		st.Disks = append(st.Disks, ashlar.DiskStatus{Node: node, State: "ok", Labels: []string{"hdd"}}, ashlar.DiskStatus{Node: node, State: "ok"})
+		id := uint32(len(st.Disks) + 1)
+		st.Disks = append(st.Disks, ashlar.DiskStatus{ID: id, Node: node, State: "ok", Labels: []string{"hdd"}}, ashlar.DiskStatus{ID: id + 1, Node: node, State: "ok"})
 	}
 	return st
 }

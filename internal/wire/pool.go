@@ -25,7 +25,7 @@ type ChangePool struct {
 	SetPool
 	// Force allows a change that reduces the redundancy of a pool in use.
 	Force bool
-	// Provisional says that Replicas and WriteMin are not an administrator's decision.
+	// Provisional says that Replicas and WriteMin are not an administrator's decision. They may then exceed the failure domains.
 	Provisional bool
 }
 
@@ -72,7 +72,27 @@ type Redundancy struct {
 }
 
 // DefaultReplicas returns the number of replicas of a new pool whose disks span a number of failure domains.
-func DefaultReplicas(domains int) uint8 { return uint8(min(max(domains, 2), SafeReplicas)) }
+func DefaultReplicas(domains int) uint8 {
+	if domains == 0 { // the disks are yet to come
+		return 2
+	}
+	return uint8(min(domains, SafeReplicas))
+}
+
+// Shortage returns why a pool whose disks span some failure domains cannot get the settings r, or "" if it can.
+// lacking is the number of failure domains that the pool lacks already, so a pool can always be improved.
+// A pool without any disk passes, because it may be created before its nodes join.
+func (r Redundancy) Shortage(domains, lacking int) string {
+	if domains == 0 || int(r.Replicas)-domains <= max(lacking, 0) {
+		return ""
+	}
+	unit := r.Domain.String()
+	if r.Domain == ashlar.DomainDisk {
+		unit = "drive"
+	}
+	return fmt.Sprintf("%d replicas need %[1]d %[2]ss, but the pool's disks span only %[3]d; first add a disk of another %[2]s, or choose fewer replicas or another failure domain",
+		r.Replicas, unit, domains)
+}
 
 // WithReplicas returns the settings with another number of replicas, and the write-min that follows from it.
 // After a reduction, writes still continue when one replica fails.

@@ -88,11 +88,12 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 		d.Healthy()
 	})
 	d.step("the pool has more replicas than there are nodes", func() {
-		n1.Sh("ashlar pool set default --replicas 4")
+		n1.Sh("ashlar pool set default --replicas 4 --labels late") // a pool without disks is not checked
+		n1.Sh("for disk in 1 2 3; do ashlar disk set $disk --labels late; done")
 		why := d.Follow(d.Problem(wire.RiskGroupsDegraded, "waiting for a suitable disk").Next, "why pg")
 		d.Follow(why, "pool set")
 		d.Healthy()
-		n1.Sh("ashlar pool set default --replicas 2 --force")
+		n1.Sh("ashlar pool set default --replicas 2 --labels '' --force")
 	})
 	d.checkData()
 }

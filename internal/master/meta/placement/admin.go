@@ -40,7 +40,7 @@ func ChangePool(tx Tx, m *wire.ChangePool) error {
 	if !ok {
 		p = &Pool{Name: m.Name, Domain: ashlar.DomainNode, Labels: m.Labels}
 	}
-	before := p.redundancy()
+	before, lacking := p.redundancy(), int(p.Replicas)-len(v.InstalledDrives(p))
 	if m.Domain != 0 {
 		p.Domain = m.Domain
 	}
@@ -69,6 +69,11 @@ func ChangePool(tx Tx, m *wire.ChangePool) error {
 		if err := checkTier(tx, p); err != nil {
 			return err
 		}
+	}
+	if why := p.redundancy().Shortage(len(v.InstalledDrives(p)), lacking); why != "" && !m.Provisional {
+		return fail("set pool", ashlar.Invalid, m.Name, why)
+	}
+	if ok {
 		if effect := before.Reduction(p.redundancy()); effect != "" && !m.Force && inUse(tx, p.ID) {
 			return fail("set pool", ashlar.Busy, m.Name, effect+cmderr.RemoteNeedsForce)
 		}
