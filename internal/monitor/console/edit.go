@@ -12,6 +12,24 @@ import (
 // only the fields that differ from them, so it keeps what somebody else has changed meanwhile.
 const wasKey = "was"
 
+// objectKey is the entry of wasKey that identifies the object whose values the form has shown.
+const objectKey = "-object"
+
+// namedObject returns the values of the fields that name the object of an edit form.
+func namedObject(c *Command, values, was url.Values) string {
+	var names []string
+	for i, field := range slices.Concat(c.Args, c.Flags) {
+		key := flagKey(field.Name)
+		if i < len(c.Args) {
+			key = argKey(i)
+		}
+		if (i < len(c.Args) || field.Selects) && !was.Has(field.Name) {
+			names = append(names, unquoted(strings.Join(strings.Fields(strings.Join(values[key], " ")), " ")))
+		}
+	}
+	return strings.Join(names, "/")
+}
+
 // withCurrentValues adds the current settings of the object that a link names to the link's parameters.
 // It adds nothing if the object does not exist, or if the cluster does not respond.
 func (v *visit) withCurrentValues(c *Command, given url.Values) url.Values {
@@ -42,20 +60,25 @@ func (v *visit) withCurrentValues(c *Command, given url.Values) url.Values {
 		}
 	}
 	if len(was) > 0 {
+		was.Set(objectKey, namedObject(c, values, was))
 		values.Set(wasKey, was.Encode())
 	}
 	return values
 }
 
-// formerValues decodes the field wasKey. It returns nil unless the form edits an object.
+// formerValues decodes the field wasKey. It returns nil unless the form edits an object. If the user has named
+// another object, the former values are empty, so that the command gets every value that the form shows.
 func formerValues(c *Command, values url.Values) map[string]string {
 	decoded, _ := url.ParseQuery(values.Get(wasKey)) // a value that cannot be read counts as changed
 	if !c.Edits || len(decoded) == 0 {
 		return nil
 	}
-	was := map[string]string{}
+	was, same := map[string]string{}, !decoded.Has(objectKey) || decoded.Get(objectKey) == namedObject(c, values, decoded)
+	decoded.Del(objectKey)
 	for name := range decoded {
-		was[name] = decoded.Get(name)
+		if was[name] = ""; same {
+			was[name] = decoded.Get(name)
+		}
 	}
 	return was
 }
