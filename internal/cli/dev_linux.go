@@ -107,7 +107,8 @@ the cluster, are also masters.
 
 With --gateways, some nodes are also gateways. Each gateway serves iSCSI on its
 own port, which the "ready" line shows as portal=HOST:PORT. Use --portal to
-choose an address that virtual machines or other hosts can reach.
+choose an address that virtual machines or other hosts can reach. Only the first
+gateway serves SMB, because Samba can run only once on a machine.
 
 To try iSCSI, add --target, which serves a small test image to this machine. The
 "ready" line then includes its URL as target=iscsi://...

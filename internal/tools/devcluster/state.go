@@ -178,7 +178,7 @@ func (s *State) writeFiles(dir string) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range s.Nodes {
+	for i, n := range s.Nodes {
 		nd := filepath.Join(dir, n.Name)
 		if err := os.MkdirAll(filepath.Join(nd, "disk"), 0o755); err != nil {
 			return err
@@ -197,6 +197,11 @@ func (s *State) writeFiles(dir string) error {
 		if n.Portal != "" {
 			c.Gateway = &config.Gateway{Portals: []string{n.Portal}}
 			if err := becomeGateway(file, plain, config.ServeText(c, "../secret")); err != nil {
+				return err
+			}
+		}
+		if n.Portal != "" && slices.ContainsFunc(s.Nodes[:i], func(o Node) bool { return o.Portal != "" }) {
+			if err := turnOffSMB(file); err != nil {
 				return err
 			}
 		}
@@ -226,6 +231,17 @@ func keepOrWrite(file string, text []byte) error {
 		return nil
 	}
 	return config.WriteFile(file, []byte(strings.Replace(string(old), have, want, 1)), 0o644)
+}
+
+// turnOffSMB keeps a gateway from starting Samba, which can run only once on a machine. It keeps manual edits.
+func turnOffSMB(file string) error {
+	old, err := os.ReadFile(file)
+	if err != nil || bytes.Contains(old, []byte("\n[smb]")) {
+		return err
+	}
+	heading := gatewayHeading.Find(old)
+	table := "[smb]\nenabled = false # only one gateway on a machine can serve SMB\n\n"
+	return config.WriteFile(file, bytes.Replace(old, heading, append([]byte(table), heading...), 1), 0o644)
 }
 
 // becomeGateway gives a node's configuration the role gateway. One that was edited
