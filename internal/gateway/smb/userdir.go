@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -60,10 +61,13 @@ func PrepareUserDir(ctx context.Context, args [UserDirArgs]string) error {
 	own := !slices.Contains(template, "%S") || strings.EqualFold(share, user[strings.LastIndex(user, `\`)+1:])
 	for i, name := range names {
 		dir = filepath.Join(dir, name)
-		_, err := os.Lstat(dir)
+		fi, err := os.Lstat(dir)
+		missing, private := errors.Is(err, fs.ErrNotExist), slices.ContainsFunc(template[:i+1], admin.IsUserVariable)
 		switch {
-		case !own || !errors.Is(err, fs.ErrNotExist):
-		case slices.ContainsFunc(template[:i+1], admin.IsUserVariable):
+		case own && private && err == nil && fi.IsDir():
+			err = claimEmptyDir(ctx, dir, user)
+		case !own || !missing:
+		case private:
 			err = makeDirOf(ctx, dir, user, 0o700)
 		default:
 			err = makeDirOf(ctx, dir, "0", 0o755)
@@ -114,6 +118,31 @@ func makeDirOf(ctx context.Context, dir, user string, mode fs.FileMode) error {
 		return nil
 	}
 	return os.NewSyscallError("rename", err)
+}
+
+// claimEmptyDir gives a user's directory to the user if it is still as root has created it: empty, and with the
+// mode 0755. An administrator or "ashlar config apply" creates it early to give it a quota or a pool.
+func claimEmptyDir(ctx context.Context, dir, user string) error {
+	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	var st unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Uid != 0 || st.Mode&0o777 != 0o755 {
+		return os.NewSyscallError("stat", err)
+	}
+	if _, err := f.Readdirnames(1); !errors.Is(err, io.EOF) {
+		return err
+	}
+	uid, gid, err := lookUpUser(ctx, user)
+	if err == nil {
+		err = f.Chown(uid, gid) // first, so that a crash does not lock the user out
+	}
+	if err != nil {
+		return err
+	}
+	return f.Chmod(0o700)
 }
 
 // lookUpUser returns the IDs of a Unix account and of its primary group.
