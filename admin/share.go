@@ -38,6 +38,9 @@ type Share struct {
 	Hidden   bool   `json:"hidden"`    // omit the share when clients browse
 	// Users lists the users and @groups that may connect. Empty allows all.
 	Users []string `json:"users"`
+	// Team gives each connected user the group [Share.TeamGID], so that the users can work on each other's
+	// files. The ACLs of the files must name that group. "ashlar share add --team" sets them. Since 0.16.0.
+	Team bool `json:"team"`
 	// Mode selects shared locks or durable handles. The default is ShareLocks.
 	Mode ShareMode `json:"mode"`
 	// SMBOnly declares that only SMB clients use the directory's files. Only then may they cache
@@ -163,7 +166,7 @@ func (s *Share) Check() error {
 		}
 	}
 	s.Users, s.Options = append([]string{}, s.Users...), options
-	if err := s.checkTimeMachine(); err != nil {
+	if err := cmp.Or(s.checkTimeMachine(), s.checkTeam()); err != nil {
 		return fail("%w", err)
 	}
 	return nil

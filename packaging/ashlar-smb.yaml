@@ -18,8 +18,8 @@ contents:
   - {src: LICENSE, dst: /usr/share/doc/ashlar-smb/copyright, file_info: {mode: 0644}}
 overrides:
   deb:
-    depends: [ashlar, samba, samba-vfs-modules, ctdb]
-    recommends: [winbind, libnss-winbind, libnss-systemd]
+    depends: [ashlar, samba, samba-vfs-modules, ctdb, libnss-systemd]
+    recommends: [winbind, libnss-winbind]
   rpm:
     depends: [ashlar, samba, ctdb]
     recommends: [samba-winbind, samba-winbind-clients]

@@ -49,7 +49,7 @@ const (
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
 	keyFlagNames    = "volume images all-volumes provision read-only squash from admin encrypt owner expires s3 bucket configure data-only inherit uid gid create-in bypass-governance access-key"
 	exportFlagNames = "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"
-	shareFlagNames  = "comment users to squash encrypt read-only guest hidden mode smb-only time-machine time-machine-size option"
+	shareFlagNames  = "comment users team to squash encrypt read-only guest hidden mode smb-only time-machine time-machine-size option skip-user-check"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"
 	targetFlagNames = "offline redirect sessions spread"
 	lunFlagNames    = "read-only write-through offline removable allow block-size iops bandwidth burst initiator-iops initiator-bandwidth initiator-burst vendor product serial param"

@@ -403,8 +403,8 @@ func shareFields(s *admin.Share) settingValues {
 	take("hosts deny", confined)
 	fields := map[string]any{
 		"path": s.Source(), "comment": s.Comment, "users": s.Users, "read-only": s.ReadOnly, "guest": s.Guest, "hidden": s.Hidden, "mode": s.Mode,
-		"smb-only": s.SMBOnly,
-		"to":       strings.Fields(take("hosts allow", confined)), "squash": takeSquash(options),
+		"smb-only": s.SMBOnly, "team": s.Team,
+		"to": strings.Fields(take("hosts allow", confined)), "squash": takeSquash(options),
 		"encrypt":      take("server smb encrypt", s.Options["server smb encrypt"] == "required") != "",
 		"time-machine": take(admin.TimeMachineOption, s.TimeMachine()) != "", "time-machine-size": take(admin.TimeMachineSizeOption, true),
 	}

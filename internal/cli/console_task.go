@@ -99,6 +99,12 @@ func (g *global) onUndo(command string, args []string, flags ...string) {
 	}
 }
 
+// inConsole reports whether a node runs the command for its console.
+func (g *global) inConsole() bool {
+	_, ok := g.environment.(*consoleEnv)
+	return ok
+}
+
 // onUndoMkdir is onUndo for a directory. The directory stays if it has gained a file meanwhile.
 func (g *global) onUndoMkdir(volume, name string) {
 	g.onUndo("fs rm", []string{remoteAt(volume, name).text}, "only-dir", "true")

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"net/url"
@@ -13,7 +14,9 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb/sharedir"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 // The variants of the task "share".
@@ -40,25 +43,29 @@ func (t *task) askShare(ctx context.Context) (*console.Questions, error) {
 		Key: "clients", Label: "Allowed computers", Example: "10.0.0.0/24", Required: true, Help: "IP addresses or networks, with commas between them. ALL allows every computer.",
 	}
 	name := console.Question{Key: "name", Label: "Name of the share", Advanced: true, Help: "By default, the share has the name of its folder."}
+	team := console.Question{
+		Key: "team", Label: "Give the share's users access to all files in an existing folder", Control: console.Checkbox, Advanced: true,
+		Help: "This changes the permissions of the folder and its files. The users of a new folder can always work on each other's files.",
+	}
 	switch t.Answers["variant"] {
 	case shareNFS:
 		qs.Intro = "Shares a folder with Linux and Unix computers. NFS trusts the user IDs that these computers send, except for root."
 		qs.List = append(qs.List, clients, console.Question{
 			Key: "owner", Label: "Owner of a new folder", Example: "1000:1000",
 			Help: "Only this user and group can then use the folder. If you leave it empty, every user can create files.",
-		})
+		}, console.Question{Key: "weaken", Label: "Give the computers this additional access", Control: console.Checkbox, OnError: true})
 	case shareGuest:
 		qs.Intro += " Guests need no password. Current versions of Windows refuse guest access by default."
-		qs.List = append(qs.List, clients, name)
+		qs.List = append(qs.List, clients, team, name)
 	default:
-		clients.Required, clients.Advanced, clients.Help = false, true, "By default, the user can connect from every computer."
+		clients.Required, clients.Advanced, clients.Help = false, true, "By default, the users can connect from every computer."
 		users, _ := t.smbConfiguration(ctx) // the plan reports a failure
 		qs.List = append(qs.List,
 			console.Question{
-				Key: "user", Label: "User", Example: "alice", Required: true, Choices: offerOf(smbUserNames(users)).Choices,
-				Help: "A new or existing user, or an existing @group.",
+				Key: "user", Label: "Users", Example: "alice, bob", Required: true, Choices: offerOf(smbUserNames(users)).Choices,
+				Help: "Users and @groups, with commas between them. One of the users may be new.",
 			},
-			console.Question{Key: "password", Label: "Password", Control: console.Password, Help: "Only for a user who has no SMB password yet."}, name, clients)
+			console.Question{Key: "password", Label: "Password", Control: console.Password, Help: "Only for a user who has no SMB password yet."}, team, name, clients)
 	}
 	qs.List = append(qs.List, console.Question{Key: "read-only", Label: "Allow only reading", Control: console.Checkbox})
 	return qs, nil
@@ -97,25 +104,39 @@ func (t *task) planShare(ctx context.Context) error {
 	return t.planSMBShare(ctx, dir)
 }
 
-// planSharedFolder creates a missing folder for its users. An existing folder keeps its owner and
-// mode, so the result has a warning if the users cannot write to it.
-func (t *task) planSharedFolder(ctx context.Context, dir remote, users *ashlar.Cred, mode string) ([]console.Instruction, error) {
+// planExportedFolder creates a missing folder for its users. An existing folder keeps its owner and mode, so the
+// result has a warning if they may lock out users.
+func (t *task) planExportedFolder(ctx context.Context, dir remote) ([]console.Instruction, error) {
+	owner, mode := fileOwner{}, "1777"
+	text := t.Answers["owner"]
+	if text != "" {
+		if !strings.Contains(text, ":") {
+			text += ":" // the user's primary group
+		}
+		var err error
+		if owner, err = parseOwner(ctx, text); err != nil {
+			return nil, wrongIf("owner", err)
+		}
+		mode = "2770"
+	}
 	fi, err := t.lstat(ctx, dir)
 	switch {
 	case err != nil:
 		return nil, wrongIf("folder", err)
 	case fi == nil:
-		t.run("Create the folder", "fs mkdir", []string{dir.text}, "parents", "true", "owner", fmt.Sprintf("%d:%d", users.UID, users.GID), "mode", mode)
+		t.run("Create the folder", "fs mkdir", []string{dir.text}, "parents", "true", "owner", fmt.Sprintf("%d:%d", max(owner.uid, 0), owner.gid), "mode", mode)
 		return nil, nil
 	case !fi.IsDir():
 		return nil, wrongf("folder", "%s is a file or a link, not a folder.", dir.text)
 	}
-	a := attrOf(fi)
+	a, granted, needed := attrOf(fi), fi.Mode().Perm(), fs.FileMode(0o7)
+	if text != "" && (owner.uid >= 0 && owner.uid != int(a.UID) || owner.gid != int(a.GID)) {
+		return nil, wrongf("owner", "The folder exists, and belongs to %d:%d. Empty this field to keep that owner, or first edit the folder's owner under Files.", a.UID, a.GID)
+	}
 	t.keep("The folder exists, with the owner %d:%d and the permissions %s", a.UID, a.GID, modeText(fi.Mode()))
-	granted, needed := fi.Mode().Perm(), fs.FileMode(0o7)
-	if a.UID == users.UID && a.UID != 0 {
+	if owner.uid > 0 {
 		granted >>= 6
-	} else if a.GID != 0 && (a.GID == users.GID || slices.Contains(users.Groups, a.GID)) {
+	} else if owner.gid > 0 {
 		granted >>= 3
 	}
 	if t.Answers["read-only"] != "" {
@@ -123,6 +144,8 @@ func (t *task) planSharedFolder(ctx context.Context, dir remote, users *ashlar.C
 	}
 	if granted&needed == needed {
 		return nil, nil
+	} else if text != "" {
+		return nil, wrongf("owner", "The folder's permissions %s lock out this owner. First edit them under Files.", modeText(fi.Mode()))
 	}
 	return []console.Instruction{{
 		Title: "Check the folder's permissions", Link: "Edit the owner and permissions", LinkURL: console.TaskURL("permissions", "path", dir.text, "back", console.FilesURL(dir.text)),
@@ -131,18 +154,7 @@ func (t *task) planSharedFolder(ctx context.Context, dir remote, users *ashlar.C
 }
 
 func (t *task) planExport(ctx context.Context, dir remote) error {
-	users, mode := &ashlar.Cred{}, "1777"
-	if text := t.Answers["owner"]; text != "" {
-		if !strings.Contains(text, ":") {
-			text += ":" // the user's primary group
-		}
-		owner, err := parseOwner(ctx, text)
-		if err != nil {
-			return wrongIf("owner", err)
-		}
-		users, mode = &ashlar.Cred{UID: uint32(max(owner.uid, 0)), GID: uint32(owner.gid)}, "2770"
-	}
-	warnings, err := t.planSharedFolder(ctx, dir, users, mode)
+	warnings, err := t.planExportedFolder(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -162,7 +174,10 @@ func (t *task) planExport(ctx context.Context, dir remote) error {
 		}
 	}
 	if len(missing) > 0 {
-		t.run("Export the folder", "export add", []string{dir.text}, append(repeated("to", missing), "read-only", t.Answers["read-only"])...)
+		if err := t.checkNewRules(ctx, dir, missing); err != nil {
+			return err
+		}
+		t.run("Export the folder", "export add", []string{dir.text}, append(repeated("to", missing), "read-only", t.Answers["read-only"], "force", t.Answers["weaken"])...)
 	}
 	t.plan.Finish = func(ctx context.Context, _ string) ([]console.Instruction, error) {
 		e, err := t.findExport(ctx, dir)
@@ -179,6 +194,28 @@ func (t *task) planExport(ctx context.Context, dir remote) error {
 		return warnings, err
 	}
 	return nil
+}
+
+// checkNewRules asks before the rules for some clients weaken the restrictions of an export.
+func (t *task) checkNewRules(ctx context.Context, dir remote, clients []string) error {
+	return t.g.admin(func(a *admin.Conn) error {
+		e := admin.Export{Volume: dir.volume, Path: dir.name}
+		addRules(&e, admin.ExportRule{ReadOnly: t.Answers["read-only"] != "", UID: ashlar.Nobody, GID: ashlar.Nobody}, clients)
+		var effects []string
+		rehearsed := errors.New("nothing is written")
+		err := admin.AddExports(ctx, checked(a, readExports, func(was, now []admin.Export) error {
+			for _, effect := range weakening.Exports(was, now).WithoutGrants() {
+				effects = append(effects, effect.Text)
+			}
+			return rehearsed
+		}), e)
+		if len(effects) > 0 && t.Answers["weaken"] == "" {
+			return wrongf("weaken", "This export would weaken a restriction: %s.", strings.Join(effects, "; "))
+		} else if errors.Is(err, rehearsed) {
+			return nil
+		}
+		return wrongIf("folder", err)
+	})
 }
 
 // findExport returns an export without rules if the directory has none.
@@ -209,111 +246,132 @@ func (t *task) planSMBShare(ctx context.Context, dir remote) error {
 	if err != nil {
 		return err
 	}
-	all, err := t.smbConfiguration(ctx)
-	if err != nil {
-		return err
-	}
-	old := slices.IndexFunc(all.Shares, func(s admin.Share) bool { return s.HasName(want.Name) })
-	if old >= 0 && len(changedSettings(shareSettings(&all.Shares[old]), shareSettings(want))) > 0 {
-		return wrongf("name", "A share named %s exists with other settings. Enter another name, or edit that share under Exports and shares.", want.Name)
-	}
-	user, account := t.Answers["user"], &ashlar.Cred{UID: ashlar.Nobody, GID: ashlar.Nobody}
-	if !want.Guest {
-		if account, err = t.unixAccount(ctx, all, user); err != nil {
+	return t.g.files(ctx, func(f *files) error {
+		accounts, err := t.g.smbAccounts(ctx, f.c.Admin())
+		if err != nil {
 			return err
 		}
-	}
-	mode, provided := "2770", account.UID == admin.SMBAccountUID(user)
-	if provided {
-		mode = "2700" // all such accounts have the same group
-	}
-	// The user comes first, so that a refused name leaves no folder with a wrong owner.
-	userErr := t.planSMBUser(all, user, provided)
-	warnings, err := t.planSharedFolder(ctx, dir, account, mode)
-	if err = cmp.Or(err, userErr); err != nil {
-		return err
-	}
-	if old >= 0 {
-		t.keep("The share %s exists with these settings", want.Name)
-	} else {
-		flags := append(repeated("to", t.list("clients")), "users", user, "guest", map[bool]string{true: "true"}[want.Guest], "read-only", t.Answers["read-only"])
-		t.run("Share the folder", "share add", []string{want.Name, dir.text}, flags...).Quiet = !all.Server.Enabled
-	}
-	if !all.Server.Enabled {
-		t.run("Start the SMB service", "smb enable", nil).Quiet = true
-	}
-	t.plan.Finishing = "Waiting for the gateways to serve the share. This can take a minute."
-	t.plan.Finish = func(ctx context.Context, _ string) ([]console.Instruction, error) {
-		instructions, err := t.smbInstructions(ctx, want, user)
-		return append(warnings, instructions...), err
-	}
-	return nil
+		if err := t.planSMBUsers(ctx, accounts, want); err != nil {
+			return err
+		}
+		if err := t.planShareAdd(ctx, f, accounts, want); err != nil {
+			return err
+		}
+		if !accounts.Server.Enabled {
+			t.run("Start the SMB service", "smb enable", nil).Quiet = true
+		}
+		t.plan.Finishing = "Waiting for the gateways to serve the share. This can take a minute."
+		t.plan.Finish = func(ctx context.Context, _ string) ([]console.Instruction, error) {
+			return t.smbInstructions(ctx, accounts, want)
+		}
+		return nil
+	})
 }
 
-// wantedShare returns the share that "share add" makes of the answers.
+// wantedShare returns the share that "share add" makes of the answers, without its users and its team.
 func (t *task) wantedShare(dir remote) (*admin.Share, error) {
 	s := &admin.Share{
 		Name: cmp.Or(t.Answers["name"], path.Base(dir.volume+"/"+strings.TrimPrefix(dir.text, dir.volume+":/"))), Volume: dir.volume, Path: dir.name,
 		Guest: t.Answers["variant"] == shareGuest, ReadOnly: t.Answers["read-only"] != "", Options: map[string]string{},
-	}
-	if !s.Guest {
-		s.Users = []string{t.Answers["user"]}
 	}
 	switch {
 	case strings.Contains(dir.name, "%"):
 		return nil, wrongf("folder", "Samba reads a percent sign as a variable. Choose a folder without one.")
 	case s.IsHomes():
 		return nil, wrongf("name", "The name homes is reserved for home directories. Enter another name.")
-	case strings.Contains(t.Answers["user"], ","):
-		return nil, wrongf("user", "Enter one user or one @group. You can add others afterwards, with the share's Edit button.")
 	}
 	return s, wrongIf("name", s.Confine(admin.ShareRule{To: t.list("clients")}))
 }
 
-// unixAccount returns the account of a user or an @group. For a new user without one, it returns the
-// account that the gateways will create.
-func (t *task) unixAccount(ctx context.Context, all *admin.SMB, user string) (*ashlar.Cred, error) {
-	provided := &ashlar.Cred{UID: admin.SMBAccountUID(user), GID: admin.SMBAccountGID}
-	old := slices.IndexFunc(all.Users, func(u admin.SMBUser) bool { return strings.EqualFold(u.Name, user) })
-	if old >= 0 && all.Users[old].CreateAccount {
-		return provided, nil
+// planSMBUsers sets the users of a share. It adds a user who is new to the plan and to accounts.
+func (t *task) planSMBUsers(ctx context.Context, accounts *smbAccounts, s *admin.Share) (err error) {
+	if s.Guest {
+		return nil
 	}
-	kind, create := "user", "useradd --uid 2001 --shell /usr/sbin/nologin "
-	name, isGroup := strings.CutPrefix(user, "@")
-	if isGroup {
-		kind, create = "group", "groupadd --gid 2001 "
+	if s.Users, err = accounts.split(ctx, strings.Split(t.Answers["user"], ","), nil); err == nil {
+		err = s.Check()
 	}
-	account, err := findAccount(ctx, kind, name, "the numeric ID")
-	if exitOf(err) == exitUsage {
-		if !isGroup && old < 0 && all.Server.Realm == "" {
-			return provided, nil
+	if err != nil {
+		return wrongIf("user", err)
+	}
+	password := t.Answers["password"]
+	var added []string
+	for _, name := range s.Users {
+		switch {
+		case accounts.user(name) != nil:
+			t.keep("%s already has an SMB password, which stays unchanged", name)
+		case !strings.ContainsAny(name, `@\`) && (accounts.Server.Realm == "" || password != ""):
+			added = append(added, name)
 		}
-		return nil, wrongf("user", "Node %s has no Unix %s %s. Create it on this node and on every gateway, with the same unused ID, and then try again:\n%s%s",
-			t.Node, kind, name, create, shellQuoted(name))
 	}
-	return account, err
-}
-
-func (t *task) planSMBUser(all *admin.SMB, user string, createAccount bool) error {
 	switch {
-	case user == "" || user[0] == '@' || all.Server.Realm != "" && t.Answers["password"] == "":
-	case slices.ContainsFunc(all.Users, func(u admin.SMBUser) bool { return strings.EqualFold(u.Name, user) }):
-		t.keep("%s already has an SMB password, which stays unchanged", user)
-	case t.Answers["password"] == "":
-		return wrongf("password", "%s has no SMB password yet. Enter one.", user)
-	default:
-		step := t.run("Set the SMB password of "+user, "smb user add", []string{user}, "create-account", map[bool]string{true: "true"}[createAccount])
-		step.Call.Secret, step.Quiet = t.Answers["password"], !all.Server.Enabled
+	case len(added) > 1:
+		return wrongf("user", "There are no SMB users named %s. Enter at most one new user, or first add them under Exports and shares.", strings.Join(added, " or "))
+	case len(added) == 1 && password == "":
+		return wrongf("password", "%s has no SMB password yet. Enter one, or correct the name.", added[0])
+	case len(added) == 1:
+		account, err := accounts.lookUp(ctx, added[0])
+		if err != nil {
+			return err
+		}
+		accounts.Users = append(accounts.Users, admin.SMBUser{Name: added[0], CreateAccount: account == nil})
+		step := t.run("Add the user "+added[0], "smb user add", added)
+		step.Call.Secret, step.Quiet = password, !accounts.Server.Enabled
+	}
+	if err := accounts.checkNames(ctx, nil, s.Users); err != nil {
+		return wrongf("user", "%s", failureOf(err, nil))
 	}
 	return nil
 }
 
-// smbInstructions waits until the gateways serve SMB, and returns what to enter on the clients.
-func (t *task) smbInstructions(ctx context.Context, s *admin.Share, user string) ([]console.Instruction, error) {
+// planShareAdd makes a team share of a new folder. It changes the permissions of an existing folder only if the
+// user has asked for that.
+func (t *task) planShareAdd(ctx context.Context, f *files, accounts *smbAccounts, s *admin.Share) error {
+	dir, err := sharedir.Find(ctx, f.c, s.Volume, s.Path)
+	if err != nil {
+		return wrongIf("folder", err)
+	}
+	hasTeam, err := dir.HasTeam(ctx)
+	if err != nil {
+		return err
+	}
+	old, prepares := findShare(accounts.Shares, s.Name), !dir.Exists() || t.Answers["team"] != ""
+	if s.Team = prepares || hasTeam; old != nil && !prepares {
+		s.Team = old.Team
+	}
+	if old != nil && len(changedSettings(shareSettings(old), shareSettings(s))) > 0 {
+		return wrongf("name", "A share named %s exists with other settings. Enter another name, or edit that share under Exports and shares.", s.Name)
+	}
+	if !prepares {
+		if err := accounts.checkAccess(ctx, dir, nil, s); isUnusable(err) {
+			return wrongf("team", "The folder exists, and %s. Tick this box, or choose another folder.", printableError(err))
+		} else if err != nil {
+			return err
+		}
+	}
+	if old != nil && !prepares {
+		t.keep("The share %s exists with these settings", s.Name)
+		return nil
+	}
+	on := map[bool]string{true: "true"}
+	t.run("Share the folder", "share add", []string{s.Name, s.Source()},
+		slices.Concat(repeated("to", t.list("clients")), repeated("users", s.Users), []string{"team", on[s.Team], "guest", on[s.Guest], "read-only", on[s.ReadOnly]})...)
+	return nil
+}
+
+// smbInstructions waits until the gateways serve a share to its users, and returns what to enter on the clients.
+// It does not wait for a gateway that fails while another one serves.
+func (t *task) smbInstructions(ctx context.Context, accounts *smbAccounts, s *admin.Share) ([]console.Instruction, error) {
 	host, fixed := "", false
 	st, err := t.g.awaitSMB(ctx, smbStartMax, func(a *admin.Conn, st *smb.Status) bool {
-		host, fixed = gatewayHost(ctx, a)
-		return st.Count(smb.Serves) > 0 && st.Count(smb.Behind, smb.Starts, smb.Fails) == 0
+		var others []string
+		for _, g := range t.Gateways {
+			if !slices.ContainsFunc(st.Gateways, func(o smb.GatewayStatus) bool { return o.Name == g.Name && o.State == smb.Serves }) {
+				others = append(others, g.Name)
+			}
+		}
+		host, fixed = gatewayHost(ctx, a, others...)
+		return st.Count(smb.Serves) > 0 && st.Count(smb.Behind, smb.Starts) == 0
 	})
 	if err != nil {
 		return nil, err
@@ -323,7 +381,15 @@ func (t *task) smbInstructions(ctx context.Context, s *admin.Share, user string)
 		for _, o := range st.Gateways {
 			problems = append(problems, o.Name+": "+cmp.Or(o.Problem, string(o.State)))
 		}
-		return nil, fmt.Errorf("the share is stored, but no gateway serves SMB; each gateway needs the package ashlar-smb\n%s", strings.Join(problems, "\n"))
+		return nil, fmt.Errorf("no gateway serves SMB; each gateway needs the package ashlar-smb\n%s", strings.Join(problems, "\n"))
+	}
+	if err := st.CheckShare(s.Name); err != nil {
+		return nil, err
+	}
+	for _, name := range s.Users {
+		if u := accounts.user(name); u != nil && st.CheckUser(u.Name) != nil {
+			return nil, fmt.Errorf("the user %s cannot log in: %w", name, st.CheckUser(u.Name))
+		}
 	}
 	var warnings []console.Instruction
 	for _, o := range st.Gateways {
@@ -331,11 +397,11 @@ func (t *task) smbInstructions(ctx context.Context, s *admin.Share, user string)
 			warnings = append(warnings, console.Instruction{Title: "Gateway " + o.Name + " has a problem", Note: o.Problem})
 		}
 	}
-	login, option := "Sign in as "+user+".", "username="+user
+	login, option := "Sign in as "+strings.ReplaceAll(" "+strings.Join(s.Users, " or "), " @", " a member of ")[1:]+".", "username=USER"
 	if s.Guest {
 		login, option = "Connect as a guest.", "guest"
-	} else if user[0] == '@' {
-		login, option = "Sign in as a member of "+user[1:]+" who has an SMB password.", "username=USER"
+	} else if len(s.Users) == 1 && s.Users[0][0] != '@' {
+		option = "username=" + s.Users[0]
 	}
 	windows, unix := host, host
 	if strings.Contains(host, ":") { // IPv6

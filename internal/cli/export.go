@@ -140,21 +140,23 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		return err
 	}
 	e := admin.Export{Volume: r.volume, Path: r.name, Mount: o.mount}
-	for _, to := range o.to {
-		rule := o.rule
-		rule.To, rule.Squash = to, admin.Squash(o.squash)
-		e.Rules = append(e.Rules, rule)
-	}
+	o.rule.Squash = admin.Squash(o.squash)
+	addRules(&e, o.rule, o.to)
 	e.AnonymousRoot = true // the flags default to nobody, so zero is the user's choice
 	return g.withExports(ctx, func(f *files) error {
 		if err := exportable(ctx, f, r); err != nil {
 			return err
 		}
+		var added []string
 		err := admin.AddExports(ctx, checked(f.c, readExports, func(was, now []admin.Export) error {
+			added = newClients(was, &e)
 			return cmp.Or(checkRulesKept(was, now), g.confirm(weakening.Exports(was, now).WithoutGrants()))
 		}), e)
 		if err != nil {
 			return err
+		}
+		if len(added) > 0 { // --force only restores the earlier rules
+			g.onUndo("export remove", []string{r.text}, append(repeated("to", added), "force", "true")...)
 		}
 		if err := cmp.Or(f.c.Admin().AwaitExports(ctx), follow.ExportsOf(ctx, f.c)); err != nil {
 			return err
@@ -177,6 +179,29 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		g.warnOfNoGateway(ctx, f.c, "NFS")
 		return nil
 	})
+}
+
+// addRules gives an export one rule for each of some clients, who may be listed twice.
+func addRules(e *admin.Export, rule admin.ExportRule, clients []string) {
+	for _, to := range clients {
+		rule.To = strings.TrimSpace(to)
+		one := admin.Export{Volume: e.Volume, Rules: []admin.ExportRule{rule}}
+		_ = one.Check() // it normalizes the rule, and admin.AddExports reports its error
+		if !slices.Contains(e.Rules, one.Rules[0]) {
+			e.Rules = append(e.Rules, one.Rules[0])
+		}
+	}
+}
+
+// newClients returns the clients of an export's rules for which its directory has no rule yet.
+func newClients(all []admin.Export, e *admin.Export) (clients []string) {
+	i := slices.IndexFunc(all, func(o admin.Export) bool { return o.Volume == e.Volume && client.Clean(o.Path) == client.Clean(e.Path) })
+	for _, r := range e.Rules {
+		if i < 0 || all[i].RuleFor(r.To) == nil {
+			clients = append(clients, r.To)
+		}
+	}
+	return clients
 }
 
 // withExports runs fn in a session in which the exports have the present paths of their directories.
@@ -226,11 +251,11 @@ func exportable(ctx context.Context, f *files, r remote) error {
 }
 
 // gatewayHost returns the address at which clients reach a gateway. It prefers a floating address.
-// fixed reports that it is a gateway's own address instead.
-func gatewayHost(ctx context.Context, c *admin.Conn) (host string, fixed bool) {
+// fixed reports that it is a gateway's own address instead, which is never that of a gateway in without.
+func gatewayHost(ctx context.Context, c *admin.Conn, without ...string) (host string, fixed bool) {
 	host, fixed = "GATEWAY", true
 	all, err := admin.Gateways(ctx, c) // without an answer the reader knows one
-	all = slices.DeleteFunc(all, func(o admin.Gateway) bool { return o.Away || o.Drained })
+	all = slices.DeleteFunc(all, func(o admin.Gateway) bool { return o.Away || o.Drained || slices.Contains(without, o.Name) })
 	if err == nil && len(all) > 0 {
 		host, _, _ = net.SplitHostPort(all[0].Addr)
 		for _, p := range all[0].Portals {

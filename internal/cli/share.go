@@ -33,11 +33,14 @@ type shareFlags struct {
 	options         []string
 	timeMachine     bool
 	timeMachineSize string
+	skipCheck       bool
 }
 
 func (o *shareFlags) addFlags(g *global, c *cobra.Command) {
 	f := c.Flags()
 	f.StringSliceVar(&o.share.Users, "users", nil, "allow only these users and @groups")
+	f.BoolVar(&o.share.Team, "team", false, "let the users work on all files in the directory, whoever owns them; creates a missing directory")
+	f.BoolVar(&o.skipCheck, "skip-user-check", false, "accept users who do not exist or cannot write to the directory")
 	f.BoolVar(&o.share.ReadOnly, "read-only", false, "share the directory read-only")
 	f.StringSliceVar(&o.rule.To, "to", nil, "allow only clients from this IP address or network; may be repeated (default ALL)")
 	f.StringVar((*string)(&o.rule.Squash), "squash", string(admin.SquashNone), "which users to restrict: root (deny access to root), all (map all users to nobody) or none")
@@ -93,6 +96,15 @@ func newShareAddCmd(g *global) *cobra.Command {
 VOLUME:/PATH or a path on a mounted volume. File owners and permissions apply in
 addition to the restrictions of the share.
 
+With --team, everyone whom the share admits can work on all its files. The
+command creates a missing directory, or else adds the share's own group to the
+ACLs of the directory and all its files. That group may also pass through the
+parent directories. Users have the group only while they use this share.
+
+The command fails if a named user does not exist, or if the permissions keep a
+named user or the guests from writing, or from reading a read-only share. While
+SMB is disabled, it only warns in a terminal.
+
 If a share named NAME exists with other settings, the command fails. To change
 a share, use "ashlar share set".
 
@@ -117,7 +129,7 @@ combine them. Choose one with --mode:
 
 ` + wrap("--option accepts these parameters of smb.conf(5): "+strings.Join(admin.ShareOptions(), ", ")+".", "") + `
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar share add projects main:/projects --users @staff
+		Example: `  ashlar share add projects main:/projects --team --users alice,bob
   ashlar share add pub /mnt/main/pub --guest --read-only --to 10.0.0.0/24
   ashlar share add homes main:/home --smb-only --mode durable-handles
   ashlar share add backups main:/backups/%U --time-machine --time-machine-size 1TiB`,
@@ -135,7 +147,7 @@ combine them. Choose one with --mode:
 				s.Users = defaultShareUsers(s)
 			}
 			s.Hidden = s.Hidden || s.IsHomes() // users still see the share that has their own name
-			return runShareAdd(c.Context(), g, s, o.rule, a[1])
+			return o.add(c.Context(), g, a[1])
 		},
 	}
 	o.addFlags(g, c)
@@ -150,7 +162,8 @@ func defaultShareUsers(s *admin.Share) []string {
 	return nil
 }
 
-func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.ShareRule, arg string) error {
+func (o *shareFlags) add(ctx context.Context, g *global, arg string) error {
+	s := &o.share
 	where, err := g.locate(arg, exportUsage)
 	if err != nil {
 		return err
@@ -160,26 +173,64 @@ func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.Shar
 		return err
 	}
 	s.Volume, s.Path = r.volume, r.name
-	if err := s.Confine(rule); err != nil {
-		return err
-	}
-	fixed, _ := s.SplitPath()
-	r, _ = parseRemote(s.Volume + ":" + fixed)
 	return g.files(ctx, func(f *files) error {
-		if err := exportable(ctx, f, r); err != nil {
+		accounts, err := g.smbAccounts(ctx, f.c.Admin())
+		if err != nil {
 			return err
 		}
-		err := admin.AddShares(ctx, checkedShares(f.c, func(was, now *admin.Share) error {
-			return errTaken("share "+s.Name, changedSettings(shareSettings(was), shareSettings(now)), "share set "+shellQuoted(was.Name))
-		}), *s)
-		if err != nil {
+		if s.Users, err = accounts.split(ctx, s.Users, nil); err != nil {
+			return err
+		}
+		if err := s.Confine(o.rule); err != nil {
+			return err
+		}
+		if err := o.store(ctx, f, &shareChange{g: g, accounts: accounts, now: s}); err != nil {
 			return err
 		}
 		g.sayf("%s is shared as %s", s.Source(), s.Name)
 		g.warnOfIdleCaching(s)
 		g.warnOfNoGateway(ctx, f.c, "SMB")
-		return g.smbInForce(ctx)
+		return g.smbInForce(ctx, teamIsServed(s))
 	})
+}
+
+// store adds a share, unless it exists with the same settings. It changes no permissions if the name is taken.
+func (o *shareFlags) store(ctx context.Context, f *files, change *shareChange) error {
+	s := change.now
+	taken := func(was *admin.Share) error {
+		if changes := changedSettings(shareSettings(was), shareSettings(s)); len(changes) > 0 {
+			return errTaken("share "+s.Name, changes, "share set "+shellQuoted(was.Name))
+		}
+		return nil
+	}
+	old := findShare(change.accounts.Shares, s.Name)
+	if old != nil && taken(old) != nil {
+		return taken(old)
+	}
+	if err := change.check(ctx, f, false, o.skipCheck || old != nil); err != nil {
+		return err
+	}
+	if err := change.prepare(ctx); err != nil {
+		return err
+	}
+	err := admin.AddShares(ctx, checked(f.c, admin.ReadShares, func(was, _ []admin.Share) error {
+		if old = findShare(was, s.Name); old != nil {
+			return taken(old)
+		}
+		return nil
+	}), *s)
+	if err == nil && old == nil {
+		change.g.onUndo("share remove", []string{s.Name})
+	}
+	return err
+}
+
+// findShare returns the share with a name, or nil.
+func findShare(all []admin.Share, name string) *admin.Share {
+	if i := slices.IndexFunc(all, func(s admin.Share) bool { return s.HasName(name) }); i >= 0 {
+		return &all[i]
+	}
+	return nil
 }
 
 // checkedShares returns a store that calls check for each existing share that a write would change.
@@ -246,6 +297,9 @@ func printShares(g *global, all []admin.Share) {
 		access, everybody := "read and write", "all"
 		if s.ReadOnly {
 			access = "read"
+		}
+		if s.Team {
+			access += ", team"
 		}
 		if s.Guest {
 			everybody = "all, and guests"

@@ -28,10 +28,14 @@ replace the whole list. To turn a setting off, write it as --read-only=false.
 "ashlar share add --help" explains the settings. A change that weakens a
 restriction, or shares another directory, needs --force.
 
+The command fails if a new user does not exist, or if the change would leave a
+user without access to the directory. --team gives the users access to all
+files. Repeat it after you have moved files into the directory by other means.
+
 Users who lose access are disconnected from the share, and their open files are
 closed. All users are disconnected if the share becomes read-only, stops
-allowing guests or stops being SMB-only, or if its directory, mode or options
-change. --to, --squash, --encrypt and --time-machine count as options.
+allowing guests or stops being SMB-only, or if its directory, mode, options or
+--team change. --to, --squash, --encrypt and --time-machine count as options.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share set payroll --comment Salaries
@@ -49,7 +53,7 @@ change. --to, --squash, --encrypt and --time-machine count as options.
 }
 
 func (o *shareSetFlags) run(g *global, c *cobra.Command, name string) error {
-	if !givesFlag(c) {
+	if !givesFlag(c, "skip-user-check") {
 		return usagef("nothing to set; give a flag such as --comment or --users")
 	}
 	if err := o.parseOptions(); err != nil {
@@ -62,28 +66,39 @@ func (o *shareSetFlags) run(g *global, c *cobra.Command, name string) error {
 			return err
 		}
 		o.share.Volume, o.share.Path = dir.volume, "/"+dir.name
-		fixed, _ := o.share.SplitPath()
-		dir, _ = parseRemote(dir.volume + ":" + fixed)
-		if err := g.files(ctx, func(f *files) error { return exportable(ctx, f, dir) }); err != nil {
+	}
+	var was, now admin.Share
+	err := g.files(ctx, func(f *files) error {
+		accounts, err := g.smbAccounts(ctx, f.c.Admin())
+		if err != nil {
 			return err
 		}
-	}
-	var was, now settingValues
-	var changed admin.Share
-	confirm := func(was, now *admin.Share) error { return g.confirm(weakening.Share(was, now)) }
-	err := g.admin(func(a *admin.Conn) error {
-		return admin.ChangeShare(ctx, checkedShares(a, confirm), name, func(s *admin.Share) error {
-			was = shareSettings(s)
-			err := o.apply(c, s)
-			now, changed = shareSettings(s), *s
-			return err
+		typed := o.share.Users
+		return admin.ChangeShare(ctx, f.c, name, func(s *admin.Share) error {
+			was = *s
+			was.Options = maps.Clone(s.Options)
+			if o.share.Users, err = accounts.split(ctx, typed, s.Users); err != nil {
+				return err
+			}
+			if err := o.apply(c, s); err != nil {
+				return err
+			}
+			now = *s
+			change := &shareChange{g: g, accounts: accounts, was: &was, now: &now}
+			if err := change.check(ctx, f, o.share.Team, o.skipCheck); err != nil {
+				return err
+			}
+			if err := g.confirm(weakening.Share(&was, &now)); err != nil {
+				return err
+			}
+			return change.prepare(ctx)
 		})
 	})
 	if err != nil {
 		return err
 	}
-	g.warnOfIdleCaching(&changed)
-	return cmp.Or(g.printChangedSettings("share", name, was, now), g.smbInForce(ctx))
+	g.warnOfIdleCaching(&now)
+	return cmp.Or(g.printChangedSettings("share", name, shareSettings(&was), shareSettings(&now)), g.smbInForce(ctx, teamIsServed(&now)))
 }
 
 func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
@@ -107,6 +122,7 @@ func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
 	setIfGiven(c, "users", &s.Users, o.share.Users)
 	setIfGiven(c, "read-only", &s.ReadOnly, o.share.ReadOnly)
 	setIfGiven(c, "guest", &s.Guest, o.share.Guest)
+	setIfGiven(c, "team", &s.Team, o.share.Team)
 	setIfGiven(c, "hidden", &s.Hidden, o.share.Hidden)
 	setIfGiven(c, "comment", &s.Comment, o.share.Comment)
 	setIfGiven(c, "smb-only", &s.SMBOnly, o.share.SMBOnly)
@@ -179,7 +195,7 @@ func shareSettings(s *admin.Share) settingValues {
 	v := settingValues{
 		"path": s.Source(), "users": cmp.Or(strings.Join(s.Users, ", "), "all users"), "comment": s.Comment, "mode": string(s.Mode),
 		"read-only": strconv.FormatBool(s.ReadOnly), "guest": strconv.FormatBool(s.Guest), "hidden": strconv.FormatBool(s.Hidden),
-		"smb-only": strconv.FormatBool(s.SMBOnly),
+		"smb-only": strconv.FormatBool(s.SMBOnly), "team": strconv.FormatBool(s.Team),
 	}
 	maps.Copy(v, s.Options)
 	return v

@@ -69,7 +69,15 @@ are kept.
 
 func (g *global) changeSMBServer(ctx context.Context, done string, edit func(*admin.SMBServer)) error {
 	return g.admin(func(s *admin.Conn) error {
-		err := s.ConfigureSMB(ctx, edit)
+		started := false
+		err := s.ConfigureSMB(ctx, func(server *admin.SMBServer) {
+			was := server.Enabled
+			edit(server)
+			started = server.Enabled && !was
+		})
+		if err == nil && started {
+			g.onUndo("smb disable", nil)
+		}
 		if err == nil {
 			g.sayf("%s", done)
 		}

@@ -100,16 +100,15 @@ func (g *global) awaitSMB(ctx context.Context, patience time.Duration, done func
 }
 
 // smbInForce waits until no gateway serves the configuration from before a change, and prints the problems of the gateways.
-func (g *global) smbInForce(ctx context.Context) error {
-	var pending []string
-	var lockErr error
-	st, err := g.awaitSMB(ctx, smbChangeMax, func(a *admin.Conn, st *smb.Status) bool {
-		var locks []ashlar.LockStatus
-		locks, lockErr = a.Locks(ctx)
-		pending = st.Unconfirmed(locks)
-		return lockErr == nil && len(pending) == 0
-	})
-	if err = cmp.Or(err, lockErr); err != nil {
+// It fails if one of the checks fails for the status.
+func (g *global) smbInForce(ctx context.Context, checks ...func(*smb.Status) error) error {
+	st, pending, err := g.awaitSMBChange(ctx)
+	for _, check := range checks {
+		if err == nil {
+			err = check(st)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	for _, o := range st.Gateways {
@@ -123,4 +122,16 @@ func (g *global) smbInForce(ctx context.Context) error {
 	}
 	sayIfNoSMB(g, st)
 	return nil
+}
+
+// awaitSMBChange returns the status when all gateways have applied a change, or else the gateways that have not.
+func (g *global) awaitSMBChange(ctx context.Context) (st *smb.Status, pending []string, err error) {
+	var lockErr error
+	st, err = g.awaitSMB(ctx, smbChangeMax, func(a *admin.Conn, st *smb.Status) bool {
+		var locks []ashlar.LockStatus
+		locks, lockErr = a.Locks(ctx)
+		pending = st.Unconfirmed(locks)
+		return lockErr == nil && len(pending) == 0
+	})
+	return st, pending, cmp.Or(err, lockErr)
 }

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -10,6 +12,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -31,17 +35,21 @@ func newSMBUserCmd(g *global) *cobra.Command {
 	return newNoun("user", "manage local SMB users",
 		`Manages the users who can log in over SMB without an Active Directory domain.
 The cluster stores their SMB passwords.`,
-		`  useradd --uid 2001 --shell /usr/sbin/nologin alice   # on each gateway
-  ashlar smb user add alice`,
+		`  ashlar smb user add alice
+  ashlar smb user list`,
 		newSMBUserAddCmd(g), newSMBUserSetCmd(g), newSMBUserListCmd(g), newSMBUserRemoveCmd(g))
 }
 
 func newSMBUserAddCmd(g *global) *cobra.Command {
 	return withSMBUser(g, false, &cobra.Command{
 		Use: "add NAME", Short: "add an SMB user",
-		Long: `Adds the user NAME with an SMB password. A Unix account with this name must
-exist on every gateway, with the same user ID and groups, unless you give
---create-account. To change an existing user, use "ashlar smb user set".
+		Long: `Adds the user NAME with an SMB password. To change an existing user, use
+"ashlar smb user set".
+
+If the gateways have a Unix account with this name, the user gets it. It must
+have the same user ID and groups on all of them. Otherwise the gateways create
+an account. While no gateway serves SMB, only a gateway or the console can tell
+which case applies. Elsewhere, give --create-account for a user without one.
 
 ` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb user add alice\n  ashlar smb user add alice --password-file /root/alice.password",
@@ -60,7 +68,7 @@ func newSMBUserSetCmd(g *global) *cobra.Command {
 func withSMBUser(g *global, change bool, c *cobra.Command) *cobra.Command {
 	c.Args, c.ValidArgsFunction = args(1, 1), g.completeSMB(smbUserNames)
 	read := passwordFlag(g, c)
-	create := c.Flags().Bool("create-account", false, "let the gateways create the Unix account")
+	create := c.Flags().Bool("create-account", false, "let the gateways create the Unix account (default for a new user: if they have none)")
 	c.RunE = func(c *cobra.Command, a []string) error {
 		ctx, name := c.Context(), a[0]
 		password, err := read(name)
@@ -71,25 +79,86 @@ func withSMBUser(g *global, change bool, c *cobra.Command) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return g.admin(func(s *admin.Conn) error {
-			secret, err := s.Secret(ctx)
-			if err != nil {
-				return err
-			}
-			docs := checked(s, admin.ReadSMB, func(was, _ *admin.SMB) error { return checkSMBUser(was.Users, name, change, secret, hash, *create) })
-			if *create {
-				err = admin.PutSMBUserAccount(ctx, docs, secret, name, hash, true)
-			} else {
-				err = admin.PutSMBUserHash(ctx, docs, secret, name, hash)
-			}
-			if err != nil {
-				return err
-			}
-			g.sayf("set the SMB password of %s", name)
-			return g.smbInForce(ctx)
-		})
+		u := &smbUserChange{g: g, name: name, hash: hash, change: change, create: *create}
+		u.automatic = !change && !c.Flags().Changed("create-account")
+		return g.admin(func(s *admin.Conn) error { return u.run(ctx, s) })
 	}
 	return c
+}
+
+// smbUserChange adds an SMB user, or with change sets the password of an existing user.
+type smbUserChange struct {
+	g              *global
+	name           string
+	hash           []byte
+	change, create bool
+	automatic      bool // a new user gets an account if the gateways have none
+	added          bool
+}
+
+func (u *smbUserChange) run(ctx context.Context, a *admin.Conn) error {
+	g := u.g
+	accounts, err := g.smbAccounts(ctx, a)
+	if err != nil {
+		return err
+	}
+	st, err := smb.ReadStatus(ctx, a, health.Gateways(ctx, a))
+	if err != nil {
+		return err
+	}
+	u.automatic = u.automatic && accounts.user(u.name) == nil // the ID of an existing user never changes by itself
+	if u.automatic && accounts.local != nil && st.Count(smb.Serves, smb.Behind) == 0 {
+		account, err := accounts.lookUp(ctx, u.name)
+		if u.create = account == nil; err != nil {
+			return err
+		}
+	}
+	if err := u.store(ctx, a); err != nil {
+		return err
+	}
+	if u.added && !mentionsUser(accounts.SMB, u.name) { // the removal would also change those settings
+		g.onUndo("smb user remove", []string{u.name})
+	}
+	if u.automatic && u.added && !u.create { // the gateways now report whether they know the name
+		st, pending, err := g.awaitSMBChange(ctx)
+		if u.create = err == nil && len(pending) == 0 && st.CheckUser(u.name) != nil; u.create {
+			u.change = true
+			err = u.store(ctx, a)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	g.sayf("set the SMB password of %s", u.name)
+	return g.smbInForce(ctx, func(st *smb.Status) error {
+		if err := st.CheckUser(u.name); err != nil && u.create {
+			return fmt.Errorf("the user is stored, but cannot log in yet: %w", err)
+		}
+		return nil
+	})
+}
+
+func (u *smbUserChange) store(ctx context.Context, a *admin.Conn) error {
+	secret, err := a.Secret(ctx)
+	if err != nil {
+		return err
+	}
+	docs := checked(a, admin.ReadSMB, func(was, now *admin.SMB) error {
+		u.added = len(now.Users) > len(was.Users)
+		return checkSMBUser(was.Users, u.name, u.change, secret, u.hash, u.create)
+	})
+	if u.create {
+		return admin.PutSMBUserAccount(ctx, docs, secret, u.name, u.hash, true)
+	}
+	return admin.PutSMBUserHash(ctx, docs, secret, u.name, u.hash)
+}
+
+// mentionsUser reports whether a share or a privilege may name a user.
+func mentionsUser(all *admin.SMB, name string) bool {
+	return slices.ContainsFunc(all.Grants, func(g admin.SMBGrant) bool { return strings.EqualFold(g.Name, name) }) ||
+		slices.ContainsFunc(all.Shares, func(s admin.Share) bool {
+			return containsFold(s.Users, name) || strings.Contains(strings.ToLower(s.Options["admin users"]+" "+s.Options["write list"]), strings.ToLower(name))
+		})
 }
 
 // checkSMBUser refuses to change a missing user, and to add a user who exists with other settings.

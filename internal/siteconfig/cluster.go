@@ -28,6 +28,7 @@ type cluster struct {
 	keys        *keyIndex          // see review.knownKeys
 	fileBuckets map[string]bool    // the buckets that the file lists
 	newBuckets  map[directory]bool // the directories of the buckets that the file creates
+	newTeams    map[directory]bool // the missing directories of the file's team shares
 }
 
 func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*cluster, error) {
@@ -43,7 +44,7 @@ func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*clu
 		return nil, ashlar.E("read the configuration", ashlar.Permission, "", errors.New("this needs an administrator key"))
 	}
 	status, err := conn.Summary(ctx)
-	return &cluster{client: c, conn: conn, docs: conn, sources: c, secret: secret, status: status, warn: warn, newBuckets: map[directory]bool{}}, err
+	return &cluster{client: c, conn: conn, docs: conn, sources: c, secret: secret, status: status, warn: warn, newBuckets: map[directory]bool{}, newTeams: map[directory]bool{}}, err
 }
 
 func (c *cluster) warnf(format string, a ...any) {

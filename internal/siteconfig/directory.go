@@ -62,7 +62,7 @@ func (c *cluster) locate(ctx context.Context, dir directory, create bool) (locat
 			if !create {
 				break
 			}
-			a, err = makeDirectory(ctx, fs, at.inode, name, c.newBuckets[next])
+			a, err = makeDirectory(ctx, fs, at.inode, name, c.newBuckets[next], c.newTeams[next])
 			if errors.Is(err, ashlar.Exist) { // another client was faster
 				a, err = fs.Lookup(ctx, ashlar.Cred{}, at.inode, name)
 			}
@@ -79,10 +79,11 @@ func (c *cluster) locate(ctx context.Context, dir directory, create bool) (locat
 }
 
 // makeDirectory creates a directory for root. The directory of a new bucket is private, as if the bucket had created it.
-func makeDirectory(ctx context.Context, fs *file.FS, parent ashlar.Inode, name string, forBucket bool) (ashlar.Attr, error) {
+// So is the directory of a team, which another item may need before the share.
+func makeDirectory(ctx context.Context, fs *file.FS, parent ashlar.Inode, name string, forBucket, forTeam bool) (ashlar.Attr, error) {
 	const mode = 0o755
 	root, m := ashlar.Cred{}, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: mode, Exclusive: true}
-	if forBucket {
+	if forBucket || forTeam {
 		m.Mode = 0o700
 	}
 	a, err := fs.Make(ctx, root, m)

@@ -225,6 +225,11 @@ func (k *kind[T]) review(ctx context.Context, r *review, have *T) error {
 		return nil
 	}
 	r.change.apply = func(ctx context.Context) error {
+		if r.prepare != nil {
+			if err := r.prepare(ctx); err != nil {
+				return err
+			}
+		}
 		ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 		defer cancel()
 		if err := r.live.makeDirectories(ctx, r.directories); err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb/sharedir"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
@@ -174,7 +175,10 @@ var shareKind = &kind[admin.Share]{
 	fold:     func(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) },
 	read:     func(ctx context.Context, c *cluster) ([]admin.Share, error) { return admin.ReadShares(ctx, c.docs) },
 	clean:    func(_ context.Context, _ *review, want, _ *admin.Share) error { return want.Check() },
-	check: func(ctx context.Context, r *review, want, _ *admin.Share) error {
+	check: func(ctx context.Context, r *review, want, have *admin.Share) error {
+		if want.Team {
+			return r.needTeamDirectory(ctx, want, have)
+		}
 		dir, _ := want.SplitPath()
 		return r.needDirectory(ctx, want.Volume, dir)
 	},
@@ -182,4 +186,50 @@ var shareKind = &kind[admin.Share]{
 		return admin.AddShares(ctx, c.docs, *want)
 	},
 	weakens: onUpdate(weakening.Share),
+}
+
+// needTeamDirectory makes the change give a new team share its directory. Opening existing files to the team is risky.
+func (r *review) needTeamDirectory(ctx context.Context, want, have *admin.Share) error {
+	if have != nil && have.Team && have.Source() == want.Source() {
+		return nil
+	}
+	exists, err := r.claimDirectory(ctx, directory{want.Volume, want.Path})
+	if err != nil {
+		return err
+	}
+	r.prepare = func(ctx context.Context) error { return r.live.prepareTeam(ctx, want) }
+	if !exists {
+		r.live.newTeams[directory{want.Volume, want.Path}] = true
+		r.change.Notes = append(r.change.Notes, "a missing directory is created for the share's users, who may pass through its parents")
+		return nil
+	}
+	if r.live.volumeStatus(want.Volume) == nil { // the root of a new volume
+		return nil
+	}
+	dir, err := sharedir.Find(ctx, r.live.client, want.Volume, want.Path)
+	if err != nil {
+		return err
+	}
+	if has, err := dir.HasTeam(ctx); has || err != nil || have != nil { // weakening.Share reports an update
+		return err
+	}
+	return r.risky("the share's users get access to all files in " + directory{want.Volume, want.Path}.String() + ", whoever owns them")
+}
+
+// prepareTeam creates a team's directory, or adds the team to its ACLs.
+func (c *cluster) prepareTeam(ctx context.Context, s *admin.Share) error {
+	dir, err := sharedir.Find(ctx, c.client, s.Volume, s.Path)
+	if err != nil {
+		return err
+	}
+	has, err := dir.HasTeam(ctx)
+	if !dir.Exists() {
+		err = dir.Create(ctx, func(string) {})
+	} else if err == nil && !has {
+		err = dir.Grant(ctx)
+	}
+	if err == nil {
+		_, err = dir.OpenParents(ctx)
+	}
+	return err
 }

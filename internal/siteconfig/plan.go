@@ -97,7 +97,9 @@ type review struct {
 	change      Change
 	manualSteps []string
 	directories []directory // to create before the change; later reviews may add to them
-	ifValid     []func()    // update the planner if the change will be made
+	// prepare, if set, runs before the change. It has no time limit, because it may visit many files.
+	prepare func(context.Context) error
+	ifValid []func() // update the planner if the change will be made
 }
 
 // errManual ends the review of an item that only an administrator can change.

@@ -21,15 +21,23 @@ const (
 	// recordStart begins each record of a gateway. A gateway never changes other records.
 	recordStart  = `{"service":"ashlar",`
 	accountGroup = "ashlar-smb"
+	userDBAdvice = "install libnss-systemd, and list systemd for passwd and group in /etc/nsswitch.conf"
 )
 
-// provideAccounts creates and removes the accounts of users with CreateAccount, and updates h.accounts.
-func (h *head) provideAccounts(ctx context.Context, users []admin.SMBUser) error {
+// provideAccounts creates and removes the accounts of users with CreateAccount and the groups of team
+// shares, and updates h.accounts.
+func (h *head) provideAccounts(ctx context.Context, users []admin.SMBUser, shares []admin.Share) error {
 	found, err := accounts(ctx, users)
 	if err != nil {
 		return err
 	}
-	changed, problem := syncRecords(userDB, accountRecords(users, found))
+	records := accountRecords(users, found)
+	for _, s := range shares {
+		if s.Team {
+			addGroupRecords(records, s.TeamGroup(), s.TeamGID())
+		}
+	}
+	changed, problem := syncRecords(userDB, records)
 	if changed {
 		if found, err = accounts(ctx, users); err != nil {
 			return err
@@ -39,7 +47,7 @@ func (h *head) provideAccounts(ctx context.Context, users []admin.SMBUser) error
 		switch uid, known := found[u.Name]; {
 		case !u.CreateAccount:
 		case !known:
-			problem = errors.Join(problem, fmt.Errorf("cannot create the account %s: install libnss-systemd, and list systemd for passwd and group in /etc/nsswitch.conf", u.Name))
+			problem = errors.Join(problem, fmt.Errorf("cannot create the account %s: %s", u.Name, userDBAdvice))
 		case uid != admin.SMBAccountUID(u.Name):
 			delete(found, u.Name) // the password was not meant for this account
 			problem = errors.Join(problem, fmt.Errorf("cannot create the account %s, because the machine already has one: to use it, remove the SMB user and run `ashlar smb user add %[1]s`", u.Name))
@@ -58,11 +66,35 @@ func accountRecords(users []admin.SMBUser, existing map[string]uint32) map[strin
 			continue
 		}
 		user := fmt.Sprintf(`%s"userName":%q,"uid":%d,"gid":%d,"locked":true,"homeDirectory":"/nonexistent","shell":"/usr/sbin/nologin"}`, recordStart, u.Name, uid, admin.SMBAccountGID)
-		group := fmt.Sprintf(`%s"groupName":%q,"gid":%d}`, recordStart, accountGroup, admin.SMBAccountGID)
 		records[u.Name+".user"], records[fmt.Sprint(uid, ".user")] = user, user
-		records[accountGroup+".group"], records[fmt.Sprint(admin.SMBAccountGID, ".group")] = group, group
+		addGroupRecords(records, accountGroup, admin.SMBAccountGID)
 	}
 	return records
+}
+
+func addGroupRecords(records map[string]string, name string, gid uint32) {
+	group := fmt.Sprintf(`%s"groupName":%q,"gid":%d}`, recordStart, name, gid)
+	records[name+".group"], records[fmt.Sprint(gid, ".group")] = group, group
+}
+
+// findTeams reports the team shares whose group the machine does not know. Samba refuses their clients.
+func findTeams(ctx context.Context, shares []admin.Share) (lacks error) {
+	var groups []string
+	for _, s := range shares {
+		if s.Team {
+			groups = append(groups, s.TeamGroup())
+		}
+	}
+	found, err := lookUpIDs(ctx, "group", groups)
+	if err != nil {
+		return err
+	}
+	for _, s := range shares {
+		if s.Team && found[s.TeamGroup()] != s.TeamGID() {
+			lacks = errors.Join(lacks, fmt.Errorf("%s the group of its team is unknown: %s", shareProblem(s.Name), userDBAdvice))
+		}
+	}
+	return lacks
 }
 
 // syncRecords makes the gateway's records in a directory equal to wanted, which it consumes.

@@ -37,12 +37,12 @@ func (h *head) apply(ctx context.Context) error {
 	all := h.wanted.Load()
 	h.edition = all.Edition
 	shares, err := h.mountShares(ctx, all.Shares)
-	return errors.Join(err, h.applyUsers(ctx, all.Users), h.applyShares(ctx, shares), h.applyPrivileges(ctx, all.Grants), h.findDirs(shares))
+	return errors.Join(err, h.applyUsers(ctx, all.Users, shares), findTeams(ctx, shares), h.applyShares(ctx, shares), h.applyPrivileges(ctx, all.Grants), h.findDirs(shares))
 }
 
 // applyUsers writes smbpasswd(5), which smbd reads at each login.
-func (h *head) applyUsers(ctx context.Context, users []admin.SMBUser) error {
-	lacks := h.provideAccounts(ctx, users)
+func (h *head) applyUsers(ctx context.Context, users []admin.SMBUser, shares []admin.Share) error {
+	lacks := h.provideAccounts(ctx, users, shares)
 	var b strings.Builder
 	for _, u := range users {
 		hash, err := u.Hash(h.secret())
@@ -70,7 +70,7 @@ func (h *head) mountShares(ctx context.Context, all []admin.Share) (shares []adm
 			}
 		}
 		if err = errors.Join(err, failed[s.Volume]); err != nil {
-			lacks = errors.Join(lacks, fmt.Errorf("cannot serve share %s: %w", s.Name, err))
+			lacks = errors.Join(lacks, fmt.Errorf("%s %w", shareProblem(s.Name), err))
 			continue
 		}
 		shares = append(shares, s)
@@ -88,7 +88,7 @@ func (h *head) findDirs(shares []admin.Share) error {
 			if errors.Is(err, syscall.EACCES) { // root gets EACCES only for a denied link
 				lacks = errors.Join(lacks, fmt.Errorf("share %s is closed because %s or one of its parents is a symbolic link: restore the directory, or run `ashlar share remove '%[1]s'`", s.Name, s.Source()))
 			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
-				lacks = errors.Join(lacks, fmt.Errorf("cannot serve share %s: the directory %s does not exist; create it, or run `ashlar share remove '%[1]s'`", s.Name, s.Source()))
+				lacks = errors.Join(lacks, fmt.Errorf("%s the directory %s does not exist; create it, or run `ashlar share remove '%s'`", shareProblem(s.Name), s.Source(), s.Name))
 			}
 		}
 		return nil, lacks

@@ -158,6 +158,9 @@ func smbConf(server admin.SMBServer, shares []admin.Share, extra string) string 
 		if len(s.Users) > 0 {
 			set("valid users", `"`+strings.Join(s.Users, `" "`)+`"`)
 		}
+		if s.Team {
+			set("force group", s.TeamGroup())
+		}
 		for _, name := range slices.Sorted(maps.Keys(s.Options)) {
 			set(name, s.Options[name])
 		}

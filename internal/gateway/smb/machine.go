@@ -115,15 +115,21 @@ func alone(ctx context.Context, build samba.Build, domain bool) error {
 
 // accounts returns the numbers of those users that the machine knows, by whatever nsswitch.conf names.
 func accounts(ctx context.Context, users []admin.SMBUser) (map[string]uint32, error) {
+	var names []string
+	for _, u := range users {
+		names = append(names, u.Name)
+	}
+	return lookUpIDs(ctx, "passwd", names)
+}
+
+// lookUpIDs returns the IDs of those names that a database of getent(1) has.
+func lookUpIDs(ctx context.Context, database string, names []string) (map[string]uint32, error) {
 	const someUnknown = 2 // getent(1)
-	found, args := map[string]uint32{}, []string{"getent", "passwd", "--"}
-	if len(users) == 0 {
+	found := map[string]uint32{}
+	if len(names) == 0 {
 		return found, nil
 	}
-	for _, u := range users {
-		args = append(args, u.Name)
-	}
-	out, err := tool(ctx, args...)
+	out, err := tool(ctx, append([]string{"getent", database, "--"}, names...)...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == someUnknown {
 		err = nil
 	}

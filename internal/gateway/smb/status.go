@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -26,6 +27,8 @@ type GatewayStatus struct {
 	SambaVersion string `json:"samba_version"`
 	// Outdated means that the gateway has last reported to serve an earlier configuration.
 	Outdated bool `json:"-"`
+	// Accounts has the user IDs of the SMB users whom the gateway's machine knows.
+	Accounts map[string]uint32 `json:"-"`
 }
 
 // States of a gateway's SMB.
@@ -49,7 +52,7 @@ func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admi
 	st, numbers := &Status{all.Server, []GatewayStatus{}}, map[string]uint32{}
 	for _, h := range heads {
 		i := slices.IndexFunc(gateways, func(g admin.GatewayInfo) bool { return g.Name == h.Gateway })
-		g := GatewayStatus{h.Gateway, Serves, h.Problem, h.SambaVersion, h.Serves && h.Edition != all.Edition}
+		g := GatewayStatus{h.Gateway, Serves, h.Problem, h.SambaVersion, h.Serves && h.Edition != all.Edition, h.Accounts}
 		switch {
 		case i < 0:
 			continue
@@ -96,6 +99,31 @@ func (s *Status) Unconfirmed(locks []ashlar.LockStatus) (names []string) {
 		}
 	}
 	return names
+}
+
+// shareProblem begins a gateway's problem with one share.
+func shareProblem(name string) string { return "cannot serve share " + name + ":" }
+
+// CheckShare fails if gateways serve SMB, and each of them has a problem with a share.
+func (s *Status) CheckShare(name string) error {
+	return s.checkAny(func(g GatewayStatus) bool { return !strings.Contains(g.Problem, shareProblem(name)) })
+}
+
+// CheckUser fails if gateways serve SMB, and none of them has the account of a local user.
+func (s *Status) CheckUser(name string) error {
+	return s.checkAny(func(g GatewayStatus) bool { _, has := g.Accounts[name]; return has })
+}
+
+// checkAny returns the problem of the first serving gateway, unless one of them passes a test.
+func (s *Status) checkAny(passes func(GatewayStatus) bool) (err error) {
+	for _, g := range s.Gateways {
+		if g.State == Serves && passes(g) {
+			return nil
+		} else if g.State == Serves && err == nil {
+			err = fmt.Errorf("gateway %s: %s", g.Name, g.Problem)
+		}
+	}
+	return err
 }
 
 // Count returns how many gateways are in one of some states.

@@ -3,9 +3,11 @@
 package acl
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -161,6 +163,26 @@ func (l List) Chmod(mode uint16) {
 	l.Find(Owner).Perm = mode >> 6 & 7
 	l.group().Perm = mode >> 3 & 7
 	l.Find(Other).Perm = mode & 7
+}
+
+// WithGroup returns a copy of a list in which a named group has at least some permissions. If the mask has to
+// grow, the other entries lose the permissions that it has hidden, so that no one else gains any.
+func (l List) WithGroup(gid uint32, perm uint16) List {
+	mask := l.group().Perm
+	out := slices.DeleteFunc(slices.Clone(l), func(e Entry) bool { return e.Tag == Mask })
+	for i, e := range out {
+		if e.Tag != Owner && e.Tag != Other {
+			out[i].Perm &^= perm &^ mask
+		}
+	}
+	if i := slices.IndexFunc(out, func(e Entry) bool { return e.Tag == NamedGroup && e.ID == gid }); i >= 0 {
+		out[i].Perm |= perm
+	} else {
+		out = append(out, Entry{NamedGroup, perm, gid})
+	}
+	out = append(out, Entry{Mask, mask | perm, NoID})
+	slices.SortStableFunc(out, func(a, b Entry) int { return cmp.Or(cmp.Compare(a.Tag, b.Tag), cmp.Compare(a.ID, b.ID)) })
+	return out
 }
 
 // Inherit makes a default list the one of something that is made with a mode:

@@ -142,7 +142,7 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	on(m.Client, "smbclient '"+u.text("Windows")+"' -U alice%twelve-letters -c 'put /etc/passwd file'")
-	if got := on(m.Nodes[0], "ashlar fs stat 'main:/team/Q1 plans/file'"); !strings.Contains(got, "owner 2001:2001") {
+	if got := on(m.Nodes[0], "ashlar fs stat 'main:/team/Q1 plans/file'"); !strings.Contains(got, "owner 2001:") {
 		t.Errorf("the uploaded file is %s", got)
 	}
 	u.begin("share") // carol has no Unix account

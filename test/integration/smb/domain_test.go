@@ -28,6 +28,12 @@ func TestUsersOfADomainLogInAtEveryHead(t *testing.T) {
 		echo 'search ad.test' >>/etc/resolv.conf; smbclient //MYSERVER/office -U 'OFFICE\dora' -c ls`)
 	s.has(s.sh(`ashlar share add homes main:/durable; smbclient //$N1/dora -U 'OFFICE\dora' -c 'put f'; smbclient //$N2/homes -U 'OFFICE\dora' -c 'get f -'
 		! smbclient //$N3/dora -U 'OFFICE\Administrator' -c ls`), "text", "BAD_NETWORK_NAME")
+	for _, n := range s.Nodes {
+		s.on(n, `printf 'passwd: files winbind systemd\ngroup: files winbind systemd\nhosts: files dns\n' >/etc/nsswitch.conf`)
+	}
+	s.has(s.on(s.Nodes[0], `! ashlar share add team main:/team --team --users 'OFFICE\dorra'`), "no SMB user")
+	s.on(s.Nodes[0], `ashlar share add team main:/team --team --users '@OFFICE\Head Office OFFICE\Administrator'`)
+	s.sh(`smbclient //$N1/team -U 'OFFICE\dora' -c 'put f'; smbclient //$N2/team -U 'OFFICE\Administrator' -c 'put f'; ashlar share remove team`)
 	s.sh(`ashlar smb privilege grant '@OFFICE\Head Office'`)
 	s.sh(python + `who.set_domain("OFFICE"); who.set_username("dora"); connect("N3", "dora").create("f", DesiredAccess=0x1020000)'`)
 	s.sh(`ashlar smb privilege revoke '@OFFICE\Head Office'`)

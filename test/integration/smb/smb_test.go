@@ -78,7 +78,10 @@ func whoMay(s *site) {
 	}
 	s.has(s.sh("ashlar share remove PUB; ! smbclient //$N1/pub -c ls"), "BAD_NETWORK_NAME")
 	s.has(s.sh("ashlar smb user remove bob; ! smbclient //$N1/locks -U bob -c ls"), "LOGON_FAILURE")
-	s.has(s.sh(`for u in bob carol; do echo "$PASSWD" | ashlar smb user add $u; done`), "has no account carol")
+	s.sh(`echo "$PASSWD" | ashlar smb user add bob`)
+	s.has(s.sh(`echo "$PASSWD" | ashlar smb user add carol --create-account=false`), "has no account carol")
+	s.sh("ashlar smb user remove carol")
+	s.has(s.sh(`! echo "$PASSWD" | ashlar smb user add carol`), "cannot log in yet", "install libnss-systemd") // nsswitch.conf lacks it
 	s.sh("ashlar smb user remove carol")
 }
 

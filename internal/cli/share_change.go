@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb/sharedir"
+)
+
+// shareChange makes sure that the users of a new or changed share can use it.
+type shareChange struct {
+	g        *global
+	accounts *smbAccounts
+	was, now *admin.Share // was is nil for a new share
+	dir      *sharedir.Dir
+	grants   bool // the existing files need the team's permissions
+	prepares bool // the share is new to the directory, or newly a team share
+}
+
+// check changes nothing. With regrant, a team gets access to all files, even if it has the directory already.
+func (c *shareChange) check(ctx context.Context, f *files, regrant, skipUsers bool) (err error) {
+	s := c.now
+	fixed, _ := s.SplitPath()
+	r := remoteAt(s.Volume, fixed)
+	moved := c.was == nil || c.was.Source() != s.Source()
+	c.prepares = s.Team && (moved || regrant || !c.was.Team)
+	if moved && s.Team {
+		_, err = f.volume(ctx, r) // for its advice
+	} else if moved {
+		err = exportable(ctx, f, r)
+	}
+	if err != nil {
+		return err
+	}
+	c.dir, err = sharedir.Find(ctx, f.c, s.Volume, fixed)
+	gone := errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.NotDir)
+	if err != nil && (!gone || moved || c.prepares) { // a share whose directory is gone can still be restricted
+		return err
+	}
+	if c.prepares && c.dir.Exists() {
+		has, err := c.dir.HasTeam(ctx)
+		if c.grants = regrant || !has; err != nil {
+			return err
+		}
+	}
+	if skipUsers {
+		return nil
+	}
+	var before []string
+	if c.was != nil {
+		before = c.was.Users
+	}
+	err = c.accounts.checkNames(ctx, before, s.Users)
+	if err == nil && !c.prepares && c.dir != nil && c.dir.Exists() {
+		err = c.accounts.checkAccess(ctx, c.dir, c.was, s)
+	}
+	if isUnusable(err) && !c.accounts.Server.Enabled && !c.g.inConsole() { // a script may set up a server in any order
+		fmt.Fprintf(c.g.Err, "warning: %s\n  next: %s\n", printableError(err), next(err))
+		return nil
+	}
+	return err
+}
+
+// prepare gives a team its directory, and reports each change of existing permissions.
+func (c *shareChange) prepare(ctx context.Context) error {
+	if !c.prepares {
+		return nil
+	}
+	g, s := c.g, c.now
+	if !c.dir.Exists() {
+		if err := c.dir.Create(ctx, func(dir string) { g.onUndoMkdir(s.Volume, dir) }); err != nil {
+			return err
+		}
+		g.sayf("created %s for the users of the share", s.Source())
+	} else if c.grants {
+		if err := c.dir.Grant(ctx); err != nil {
+			return err
+		}
+		g.sayf("the users of the share may now read and change %s and all its files", s.Source())
+	}
+	parents, err := c.dir.OpenParents(ctx)
+	if len(parents) > 0 {
+		g.sayf("the share may now pass through %s, whose other files stay closed to its users", strings.Join(parents, " and "))
+	}
+	return err
+}
+
+// teamIsServed returns a check for smbInForce. A gateway cannot serve a team share without the team's group.
+func teamIsServed(s *admin.Share) func(*smb.Status) error {
+	return func(st *smb.Status) error {
+		if err := st.CheckShare(s.Name); err != nil && s.Team {
+			return fmt.Errorf("the share is stored, but no gateway can serve it: %w", err)
+		}
+		return nil
+	}
+}
