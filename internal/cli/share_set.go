@@ -88,7 +88,7 @@ func (o *shareSetFlags) run(g *global, c *cobra.Command, name string) error {
 			if err := change.check(ctx, f, o.share.Team, o.skipCheck); err != nil {
 				return err
 			}
-			if err := g.confirm(weakening.Share(&was, &now)); err != nil {
+			if err := g.confirm(append(weakening.Share(&was, &now), lostAccess(&was, &now)...)); err != nil {
 				return err
 			}
 			return change.prepare(ctx)
@@ -99,6 +99,21 @@ func (o *shareSetFlags) run(g *global, c *cobra.Command, name string) error {
 	}
 	g.warnOfIdleCaching(&now)
 	return cmp.Or(g.printChangedSettings("share", name, shareSettings(&was), shareSettings(&now)), g.smbInForce(ctx, teamIsServed(&now)))
+}
+
+// lostAccess returns a notice for the users whom a change of a share removes.
+func lostAccess(was, now *admin.Share) (e weakening.Effects) {
+	lost := slices.DeleteFunc(slices.Clone(was.Users), func(name string) bool { return len(now.Users) == 0 || containsFold(now.Users, name) })
+	if len(was.Users) == 0 && len(now.Users) > 0 {
+		lost = append(lost, "users other than "+strings.Join(now.Users, ", "))
+	}
+	if was.Guest && !now.Guest {
+		lost = append(lost, "guests")
+	}
+	if len(lost) > 0 {
+		e.Noticef("share %s no longer admits %s, and closes their open files", was.Name, strings.Join(lost, ", "))
+	}
+	return e
 }
 
 func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {

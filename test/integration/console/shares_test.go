@@ -87,8 +87,8 @@ func (o *office) cannot(share, user, commands string) {
 	}
 }
 
-// form opens the form of a command as its button on the page of shares does.
-func (o *office) form(command, name string) {
+// button opens the form of a command as its button on the page of shares does.
+func (o *office) button(command, name string) {
 	o.t.Helper()
 	o.Open(o.base + "/shares")
 	if name == "" {
@@ -110,13 +110,6 @@ func (o *office) fails(text string) {
 	o.t.Helper()
 	o.Follow("#run")
 	o.Sees(".error", text)
-}
-
-// allow submits a form whose change weakens a restriction.
-func (o *office) allow() {
-	o.t.Helper()
-	o.Press("[name='--force']", " ")
-	o.submit()
 }
 
 func TestTheUsersOfAShareCanWorkInIt(t *testing.T) {
@@ -146,15 +139,15 @@ func teamFolder(o *office) {
 	o.submit()
 	o.can("team", "carol", "mkdir plans; put /etc/passwd plans/first")
 	for _, name := range []string{"bob", "alice"} {
-		o.form("smb/user/add", "")
+		o.button("smb/user/add", "")
 		o.fill("#arg1", name, "[name=secret]", smbPassword)
 		o.submit()
 	}
-	o.form("share/set", "team")
+	o.button("share/set", "team")
 	o.setUsers("carol, bobb")
 	o.fails(`no SMB user "bobb"`)
 	o.setUsers("carol bob, @Head Office")
-	o.allow()
+	o.confirm("also admits bob")
 	o.can("team", "bob", "put /etc/group plans/first; mkdir plans/more; put /etc/passwd plans/more/second; put /etc/passwd top")
 	o.can("team", "alice", "put /etc/group plans/more/second; rename plans/first plans/more/first; put /etc/passwd plans/more/third")
 	o.can("team", "carol", "put /etc/group plans/more/third; put /etc/group top; del plans/more/second")
@@ -162,9 +155,9 @@ func teamFolder(o *office) {
 		o.t.Errorf("alice has not got her Unix account: %s", got)
 	}
 
-	o.form("share/set", "team")
+	o.button("share/set", "team")
 	o.setUsers("bob, @Head Office")
-	o.submit()
+	o.confirm("no longer admits carol")
 	o.cannot("team", "carol", "ls")
 	o.sh("ashlar share add all main:/")
 	o.cannot("all", "carol", "get team/plans/more/first /dev/null")
@@ -191,9 +184,9 @@ func formerGuestFolder(o *office) {
 	o.fill("#q-folder", "public", "#q-clients", "ALL")
 	o.submit()
 	o.can("public", "", "put /etc/passwd file")
-	o.form("share/set", "public")
+	o.button("share/set", "public")
 	o.Press("[name='--guest']", " ")
-	o.submit()
+	o.confirm("no longer admits guests")
 	o.can("public", "bob", "put /etc/group file")
 	if out, ok := o.smb("public", "", "ls"); ok {
 		o.t.Errorf("a guest sees %s", out)
@@ -204,13 +197,13 @@ func existingFolder(o *office) {
 	o.sh("ashlar fs mkdir main:/notes main:/notes/old --owner alice: --mode 2700; ashlar share add notes main:/notes --users alice")
 	o.can("notes", "alice", "mkdir new; put /etc/passwd new/file; put /etc/passwd old/file")
 	o.sh("ashlar share add secret main:/notes/secret --team --users dave")
-	o.form("share/set", "notes")
+	o.button("share/set", "notes")
 	o.setUsers("alice, bob")
 	o.fails("bob could not write")
 	o.inspect("form/share-locked-out")
 	o.cannot("notes", "bob", "ls")
 	o.Press("[name='--team']", " ")
-	o.allow()
+	o.confirm("get access to all files in main:/notes")
 	o.can("notes", "bob", "put /etc/group new/file; put /etc/group old/file; put /etc/passwd new/other")
 	o.can("notes", "alice", "put /etc/group new/other")
 	o.cannot("notes", "bob", "ls secret/*")
@@ -245,13 +238,13 @@ func homeWithQuota(o *office) {
 func takenNames(o *office) {
 	o.sh("ashlar fs mkdir main:/builds --mode 777; ashlar export add main:/builds --to ALL --read-only")
 	before := o.sh("ashlar config export")
-	o.form("share/add", "")
+	o.button("share/add", "")
 	o.fill("#arg1", "TEAM", "#arg2", "main:/builds")
 	o.fails("already exists")
-	o.form("smb/user/add", "")
+	o.button("smb/user/add", "")
 	o.fill("#arg1", "Bob", "[name=secret]", "another-password")
 	o.fails("already exists")
-	o.form("export/add", "")
+	o.button("export/add", "")
 	o.fill("#arg1", "main:/builds", "[name='--to']:not([type=checkbox])", "ALL")
 	o.fails("already exists")
 	if after := o.sh("ashlar config export"); settingsOf(after) != settingsOf(before) {
