@@ -26,6 +26,7 @@ var exposedRecords = []struct {
 	{prefix: S3KeyDocuments, kind: "S3 keys", replace: "create a new key with `ashlar key create --s3`, then run `ashlar key revoke NAME`"},
 	{prefix: accountPrefix, kind: "CHAP accounts", replace: "run `ashlar target account set NAME`, and update the initiators"},
 	{prefix: wire.ImageTargetDocuments, kind: "CHAP secrets of Kubernetes volumes", replace: "move each pod to another node, which publishes its volume with a new secret"},
+	{prefix: wire.PublishedDirectoryDocuments, kind: "NFS paths of Kubernetes volumes", replace: "move each pod to another node, which publishes its volume with a new secret"},
 	{prefix: "smb/user/", kind: "SMB passwords", replace: "run `ashlar smb user set NAME`"},
 	{prefix: keytabDocument, kind: "Kerberos keytab", replace: "create new keys in the KDC, then run `ashlar export keytab set`"},
 	{prefix: "console/user/", kind: "console users", replace: "run `ashlar console user set NAME` to change the password, or `ashlar console user remove NAME`"},

@@ -37,7 +37,7 @@ all files in it.`,
   mount -t nfs -o vers=4.2,nosuid,nodev 10.0.0.1:/main/projects /mnt      # on a client
   ashlar export list`,
 		g.weakens(newExportAddCmd(g)), g.weakens(newExportSetCmd(g)), newExportListCmd(g), g.weakens(newExportRemoveCmd(g)), g.weakens(newExportImportCmd(g)),
-		newExportClientsCmd(g), newExportEvictCmd(g), newKeytabCmd(g), newPrincipalCmd(g), newExportTLSCmd(g))
+		newExportClientsCmd(g), newExportEvictCmd(g), newExportPublishedCmd(g), newKeytabCmd(g), newPrincipalCmd(g), newExportTLSCmd(g))
 }
 
 type exportOptions struct {

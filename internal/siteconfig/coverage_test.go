@@ -29,7 +29,7 @@ var omittedRecords = map[string][]string{
 	"describes the nodes of one cluster": {
 		"address-node/", "drives/", "gateway/", "gateway-ports", "load/", "s3gateway/", "smb/nodes", "smbhead/", "unresolved/",
 	},
-	"belongs to connected clients":       {"clients/", "clients-more/", "console/login/", "image-target/", "lun/"},
+	"belongs to connected clients":       {"clients/", "clients-more/", "console/login/", "export-published/", "image-target/", "lun/"},
 	"is the progress of background work": {"alerted/", "alerted/summary", "alerted/state/", "backup-history/", "backup-state/", "s3lifecycle", "bucket-copy/", "bucket-restore/", "backup-member-history/", "backup-member-state/", "backup-restore/", "backup-restore/site", "backup-restore/member/", "backup-restore/lost/", "backup-restore/bucket/"},
 	"expires":                            {"alert/silence/"},
 	"names a file by its inode":          {"lun-file/"},

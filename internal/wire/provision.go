@@ -18,6 +18,8 @@ var (
 const (
 	// ImageTargetDocuments starts the names of the records image-target/POOL/IMAGE/.
 	ImageTargetDocuments = "image-target/"
+	// PublishedDirectoryDocuments starts the names of the records export-published/VOLUME:/PATH//CLIENT/.
+	PublishedDirectoryDocuments = "export-published/"
 
 	targetSecretMax = 320 // bytes, with the nonce and the tag
 )

@@ -30,6 +30,7 @@ type mounter struct {
 	mount  *nfswork.Mount
 	jobs   []*nfswork.Worker
 
+	path     string // that it mounts
 	version3 bool
 	timeout  time.Duration // of its calls
 	// awaitSilence waits for the clients of startSilence after the last fault. It is nil without them.
@@ -56,12 +57,17 @@ func (r *run) makeExport(ctx context.Context) error {
 	for _, t := range r.c.leased {
 		work.Trees = append(work.Trees, nfswork.Tree{Path: t.Key, Key: t.Key})
 	}
-	if err := errors.Join(r.makeDelegated(ctx), r.export(ctx, work.Denied, work.Truncated, work.Silent)); err != nil {
+	if err := r.makeDelegated(ctx); err != nil {
+		return fmt.Errorf("export: %w", err)
+	}
+	paths, err := r.export(ctx, work.Denied, work.Truncated, work.Silent)
+	if err != nil {
 		return fmt.Errorf("export: %w", err)
 	}
 	for n := range r.c.conf.Mounters {
 		k := &mounter{client: r.c.newClient(firstMounter+n, r.rec), server: r.c.servers[n%len(r.c.servers)]}
 		k.name, k.stop = fmt.Sprintf("f%d", n+1), make(chan struct{})
+		k.path = paths[(uint64(n)+uint64(r.c.conf.Seed))%2]
 		k.version3 = n == serverAddresses && r.c.conf.has(withNFS3)
 		k.server.clients = append(k.server.clients, k.name)
 		r.mounters = append(r.mounters, k)
@@ -72,12 +78,12 @@ func (r *run) makeExport(ctx context.Context) error {
 	return nil
 }
 
-// export exports the volume, with the files that only NFS clients use.
-func (r *run) export(ctx context.Context, files ...string) error {
+// export exports and publishes the volume, with the files that only NFS clients use. It returns both mount paths.
+func (r *run) export(ctx context.Context, files ...string) ([]string, error) {
 	defer setNode(setNode(r.admin.node))
 	k, err := sdk.DialConfig(ctx, r.c.session("administrator", r.admin.name, r.admin.clock))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	rule := admin.ExportRule{To: admin.AllAddresses, Squash: admin.SquashNone, AnyPort: true}
 	busy, err := r.makeDir(ctx, r.c.volume.Root, busyDir)
@@ -88,7 +94,8 @@ func (r *run) export(ctx context.Context, files ...string) error {
 		err = errors.Join(err, r.administer(&wire.Make{Parent: r.c.volume.Root, Name: name, Type: ashlar.TypeFile, Mode: 0o666}))
 	}
 	existing := &wire.Make{Parent: busy, Name: busyFile, Type: ashlar.TypeFile, Mode: 0o666}
-	return errors.Join(err, r.administer(existing),
+	published, perr := admin.PublishDirectory(ctx, k, admin.PublishedDirectory{Volume: "v", Client: "mounters", Rules: []admin.ExportRule{rule}})
+	return []string{"/v", published}, errors.Join(err, perr, r.administer(existing),
 		admin.AddExports(ctx, k, admin.Export{Volume: "v", Rules: []admin.ExportRule{rule}, AnonymousRoot: true}), k.Close(ctx))
 }
 
@@ -102,7 +109,7 @@ func (k *mounter) open(ctx context.Context, work nfswork.Work) (err error) {
 
 func (k *mounter) config() nfstest.Config {
 	return nfstest.Config{
-		Name: k.name, Path: "/v", Timeout: k.timeout, Version3: k.version3, Callbacks: !k.version3 && k.c.conf.has(withNFSDelegations),
+		Name: k.name, Path: k.path, Timeout: k.timeout, Version3: k.version3, Callbacks: !k.version3 && k.c.conf.has(withNFSDelegations),
 		Dial: func(ctx context.Context) (net.Conn, error) { return k.server.dial(ctx, k.name) },
 	}
 }

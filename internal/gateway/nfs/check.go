@@ -27,7 +27,7 @@ func (r *service) check(exports int) func(context.Context) error {
 // checkVolumes asks each volume that is served for its root.
 func (s *Server) checkVolumes(ctx context.Context) error {
 	asked := map[ashlar.VolumeID]bool{}
-	for _, x := range s.exports.Load().roots {
+	for _, x := range s.exports.Load().served() {
 		if asked[x.volume] {
 			continue
 		}

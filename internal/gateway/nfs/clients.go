@@ -133,6 +133,10 @@ func (x *caller) hasState() bool {
 
 // refuses reports whether a client may no longer use a file that it has reached through an export.
 func (x *exports) refuses(ctx context.Context, from netip.AddrPort, root place, ino ashlar.Inode) (bool, error) {
+	if root.volume == 0 {
+		e := x.published[uint64(root.ino)]
+		return e == nil || e.lets(from) == nil, nil
+	}
 	if e := x.roots[root]; e != nil && e.lets(from) != nil {
 		return false, nil
 	}

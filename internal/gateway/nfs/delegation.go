@@ -236,7 +236,7 @@ func (c *compound) addDelegation() *delegation {
 	}
 	d := &delegation{
 		number: x.tenant.Number() << accessBits, ino: c.cur.ino, handle: c.s.handle(&c.cur),
-		below: place{c.cur.export.volume, c.cur.export.root}, from: c.call.Conn.Remote, grant: grantingCall{c.session, c.slot, c.slot.seq},
+		below: c.cur.export.origin(), from: c.call.Conn.Remote, grant: grantingCall{c.session, c.slot, c.slot.seq},
 	}
 	d.mu.Lock()
 	x.states[d.number], x.delegations[d.ino], x.recalledAll = d, d, false

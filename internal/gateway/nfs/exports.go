@@ -30,6 +30,8 @@ type export struct {
 	at        *above // where clients mount it; nil if it is not served
 	broken    bool   // its volume or directory does not exist
 	space     atomic.Pointer[recentSpace]
+
+	publication uint64 // the ID of a published directory, otherwise 0
 }
 
 // above is a directory of the tree that leads to exports. Clients see of it what leads to those that
@@ -40,6 +42,7 @@ type above struct {
 	up       *above
 	children map[string]*above
 	export   *export // that is mounted here, nil if none is
+	unlisted bool    // its name is the secret of a publication
 }
 
 // place is a directory of the cluster.
@@ -54,6 +57,8 @@ type exports struct {
 	top      *above
 	above    map[uint64]*above
 	roots    map[place]*export
+	// published has the published directories by ID. The fields roots, all and byLastName omit them.
+	published map[uint64]*export
 	// all and byLastName also have the exports that are not served. The key is the last name of the path.
 	all        []*export
 	byLastName map[string][]*export
@@ -73,32 +78,35 @@ func (t *exports) missing() status {
 // newExports makes the tree of exports. It serves those whose directories were found.
 func newExports(revision uint64, list []*export) *exports {
 	t := &exports{revision: revision, above: map[uint64]*above{}, roots: map[place]*export{}, all: list, byLastName: map[string][]*export{}}
-	t.top = t.directory(nil, "/")
+	t.top, t.published = t.directory(nil, "/"), map[uint64]*export{}
 	for _, x := range slices.Concat(list, vacatedPaths(list)) {
 		last := x.Path[strings.LastIndexByte(x.Path, '/')+1:]
 		t.byLastName[last] = append(t.byLastName[last], x)
 		if x.fs == nil {
 			continue
 		}
-		at, path := t.top, ""
-		for name := range strings.SplitSeq(strings.Trim(x.Mount, "/"), "/") {
-			if name == "" {
-				continue
-			}
-			path += "/" + name
-			next := at.children[name]
-			if next == nil {
-				next = t.directory(at, path)
-				at.children[name] = next
-			}
-			at = next
-		}
-		if at.export == nil { // otherwise two were added at once
+		if at := t.mountPoint(x.Mount); at.export == nil { // otherwise two were added at once
 			at.export, x.at = x, at
 			t.roots[place{x.volume, x.root}] = x
 		}
 	}
 	return t
+}
+
+func mountNames(mount string) []string {
+	return strings.FieldsFunc(mount, func(r rune) bool { return r == '/' })
+}
+
+// mountPoint returns the directory at a mount path, and makes the directories that are missing.
+func (t *exports) mountPoint(mount string) *above {
+	at, path := t.top, ""
+	for _, name := range mountNames(mount) {
+		if path += "/" + name; at.children[name] == nil {
+			at.children[name] = t.directory(at, path)
+		}
+		at = at.children[name]
+	}
+	return at
 }
 
 // directory makes a directory whose number depends on its path alone.
@@ -107,6 +115,11 @@ func (t *exports) directory(up *above, path string) *above {
 	p := &above{id: binary.BigEndian.Uint64(sum[:]) | 1, path: path, up: up, children: map[string]*above{}}
 	t.above[p.id] = p
 	return p
+}
+
+// served returns the exports and published directories that clients can mount.
+func (t *exports) served() []*export {
+	return slices.AppendSeq(slices.Collect(maps.Values(t.roots)), maps.Values(t.published))
 }
 
 // find returns an export by its source, nil if there is none.
@@ -120,7 +133,9 @@ func (t *exports) find(source string) *export {
 }
 
 // names lists what is in the directory, in order.
-func (p *above) names() []string { return slices.Sorted(maps.Keys(p.children)) }
+func (p *above) names() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.children)), func(name string) bool { return p.children[name].unlisted })
+}
 
 // node is what a file handle leads to, as a client may use it: a directory above exports, or
 // something in one. The zero node is none.
@@ -197,7 +212,7 @@ const privilegedPorts = 1024
 // The path is empty if an NFS 4 client is refused before it has sent one.
 func (c *request) logRefusal(path string, st status) {
 	from := c.call.Conn.Remote
-	for _, x := range c.exports.roots {
+	for _, x := range c.exports.served() {
 		if st == errAccess && x.Rule(from.Addr()) != nil && x.lets(from) == nil {
 			c.s.refusals.Info("nfs: refused a mount from an unprivileged port (above 1023)", "client", from, "path", path,
 				"next", "mount with -o resvport, or export with --any-port")
@@ -295,6 +310,24 @@ func (n *node) squashRoot(uid, gid uint32) {
 	if slices.Contains(n.cred.Groups, 0) {
 		n.cred.Groups, n.squashed = slices.DeleteFunc(slices.Clone(n.cred.Groups), func(g uint32) bool { return g == 0 }), true
 	}
+}
+
+// resolve finds the directory of an export. bound has the directories to which exports are bound.
+func (x *export) resolve(ctx context.Context, fs *file.FS, bound map[place]bool) error {
+	a, err := findRoot(ctx, fs, &x.Export, bound)
+	if err != nil {
+		return err
+	}
+	numbering, err := fs.Numbering(ctx)
+	if err == nil {
+		x.fs, x.volume, x.root, x.gen, x.numbering = fs, fs.Volume().ID, a.Inode, a.Gen, numbering
+	}
+	return err
+}
+
+// keepDirectory gives an export the directory of its predecessor.
+func (x *export) keepDirectory(old *export) {
+	x.fs, x.volume, x.root, x.gen, x.numbering = old.fs, old.volume, old.root, old.gen, old.numbering
 }
 
 // findRoot returns the directory of an export. bound has the directories to which exports are bound.

@@ -18,7 +18,8 @@ import (
 //	| u8      | u8   | u16  | u32    | u64  | u64   | u32        | u32  | u64  |
 //	+---------+------+------+--------+------+-------+------------+------+------+
 //
-// That of a directory above exports has its number for the inode, and nothing else. The seal is by
+// That of a directory above exports has its number for the inode, and nothing else. A handle in a
+// published directory has the publication's ID for the root. The seal is by
 // the cluster's secret: clients can not make a handle of what is not exported to them. Nothing in it
 // depends on a gateway, or changes when one is started anew.
 const (
@@ -26,7 +27,7 @@ const (
 	handleBytes   = 40
 	handleSealed  = 32 // what the seal is of
 
-	kindFile, kindAbove = 0, 1
+	kindFile, kindAbove, kindPublished = 0, 1, 2
 )
 
 // sealer makes the seals of file handles.
@@ -62,6 +63,10 @@ func (s *Server) handle(n *node) []byte {
 		binary.BigEndian.PutUint64(h[8:], uint64(n.origin))
 		binary.BigEndian.PutUint64(h[16:], uint64(n.ino))
 		binary.BigEndian.PutUint32(h[24:], n.gen)
+		if id := n.export.publication; id != 0 {
+			h[1] = kindPublished
+			binary.BigEndian.PutUint64(h[8:], id)
+		}
 	}
 	seal := s.seals.seal(h)
 	copy(h[handleSealed:], seal[:])
@@ -88,6 +93,10 @@ func (c *request) find(h []byte) (node, status) {
 		return c.enter(p)
 	}
 	origin := place{ashlar.VolumeID(binary.BigEndian.Uint32(h[4:])), ashlar.Inode(binary.BigEndian.Uint64(h[8:]))}
+	gen := binary.BigEndian.Uint32(h[24:])
+	if h[1] == kindPublished {
+		return c.findPublished(uint64(origin.ino), origin.volume, ino, gen)
+	}
 	x := c.exports.roots[origin]
 	if x == nil && c.exports.partial {
 		return node{}, errDelay
@@ -103,5 +112,5 @@ func (c *request) find(h []byte) (node, status) {
 			return node{}, errStale
 		}
 	}
-	return c.within(x, origin.ino, ino, binary.BigEndian.Uint32(h[24:]))
+	return c.within(x, origin.ino, ino, gen)
 }

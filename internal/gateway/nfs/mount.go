@@ -87,7 +87,9 @@ func (c *request) mount(x mounting, sent string) oncrpc.Status {
 	}
 	switch st := status3(c.walk(sent)); st {
 	case ok:
-		c.s.v3.mounts.add(x)
+		if !c.exports.isSecret(x.path) { // DUMP shows the path to every program at the client's address
+			c.s.v3.mounts.add(x)
+		}
 		c.w.Uint32(uint32(ok))
 		c.w.Opaque(c.s.handle(&c.cur))
 		list := c.cur.rule.Flavors()

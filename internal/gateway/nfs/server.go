@@ -108,42 +108,43 @@ func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error
 // Export has directories be served, and no others: what clients had open elsewhere is closed. It returns
 // an error for those that can not be served: they may be there later. One that was served and of which
 // nothing can be learnt now stays where it was.
-func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint64) error {
+func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint64, published ...admin.PublishedDirectory) error {
 	was := s.exports.Load()
 	var found []*export
 	var errs []error
 	partial := false
-	volumes := map[string]*file.FS{} // by the names that they have now
+	volumes := map[string]func() (*file.FS, error){} // by the names that they have now
+	volume := func(ctx context.Context, name string) (*file.FS, error) {
+		if volumes[name] == nil {
+			volumes[name] = sync.OnceValues(func() (*file.FS, error) { return s.volume(ctx, name) })
+		}
+		return volumes[name]()
+	}
 	bound := map[place]bool{}
 	for _, e := range list {
 		bound[place{e.Directory.Volume, e.Directory.Inode}] = true
 	}
 	for _, e := range list {
-		fs, err := volumes[e.Volume], error(nil)
-		if fs == nil {
-			fs, err = s.volume(ctx, e.Volume)
-			volumes[e.Volume] = fs
-		}
-		var a ashlar.Attr
+		x := &export{Export: e}
+		found = append(found, x)
+		fs, err := volume(ctx, e.Volume)
 		if err == nil {
-			a, err = findRoot(ctx, fs, &e, bound)
+			err = x.resolve(ctx, fs, bound)
 		}
-		var numbering file.Numbering
 		if err == nil {
-			numbering, err = fs.Numbering(ctx)
-		}
-		if err != nil {
-			errs = append(errs, ashlar.E("export", ashlar.KindOf(err), e.Source(), err))
-			if old := was.find(e.Source()); old != nil && !follow.Gone(err) {
-				found = append(found, &export{Export: e, fs: old.fs, volume: old.volume, root: old.root, gen: old.gen, numbering: old.numbering})
-			} else {
-				found, partial = append(found, &export{Export: e, broken: follow.Gone(err)}), partial || !follow.Gone(err)
-			}
 			continue
 		}
-		found = append(found, &export{Export: e, fs: fs, volume: fs.Volume().ID, root: a.Inode, gen: a.Gen, numbering: numbering})
+		errs = append(errs, ashlar.E("export", ashlar.KindOf(err), e.Source(), err))
+		if old := was.find(e.Source()); old != nil && !follow.Gone(err) {
+			x.keepDirectory(old)
+		} else {
+			x.broken, partial = follow.Gone(err), partial || !follow.Gone(err)
+		}
 	}
 	now := newExports(revision, found)
+	publications, err := resolvePublished(ctx, published, was, volume)
+	now.publish(publications)
+	errs, partial = append(errs, err), partial || err != nil
 	now.partial = partial
 	s.exports.Store(now)
 	for _, t := range s.host.Tenants() {

@@ -111,16 +111,21 @@ func (r *service) load(ctx context.Context) (exports int, revision uint64, err e
 		session = r.Lease.Session()
 	}
 	list, revision, err := r.readExports(ctx)
+	var published []admin.PublishedDirectory
 	if err == nil {
-		err = r.serve(ctx, list, revision)
+		published, err = admin.ReadPublishedDirectories(ctx, r.Documents)
 	}
+	if err == nil {
+		err = r.serve(ctx, list, revision, published...)
+	}
+	exports = len(list) + len(published)
 	if err == nil || errors.Is(err, ashlar.Corrupt) || errors.Is(err, ashlar.Version) { // a damaged record must not stop all exports
 		r.loadedIn.Store(uint64(session))
 	}
 	if err == nil && r.Ready != nil {
-		r.Ready(r.check(len(list)))
+		r.Ready(r.check(exports))
 	}
-	return len(list), revision, err
+	return exports, revision, err
 }
 
 // readExports returns the exports with the present paths of their directories.
@@ -165,8 +170,8 @@ func (r *service) unresolved() (sources []string) {
 }
 
 // serve has exports be served.
-func (r *service) serve(ctx context.Context, list []admin.Export, revision uint64) error {
-	if len(list) == 0 {
+func (r *service) serve(ctx context.Context, list []admin.Export, revision uint64, published ...admin.PublishedDirectory) error {
+	if len(list)+len(published) == 0 {
 		if r.stop != nil {
 			r.stop()
 			r.stop = nil
@@ -184,9 +189,9 @@ func (r *service) serve(ctx context.Context, list []admin.Export, revision uint6
 	if err != nil {
 		return err
 	}
-	err = errors.Join(amiss, r.server.Export(ctx, list, revision))
+	err = errors.Join(amiss, r.server.Export(ctx, list, revision, published...))
 	if r.stop == nil || r.failed.Load() {
-		err = errors.Join(err, r.listen(ctx, len(list)))
+		err = errors.Join(err, r.listen(ctx, len(list)+len(published)))
 	}
 	r.complain(err)
 	return nil

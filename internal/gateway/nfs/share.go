@@ -60,7 +60,7 @@ func (c *compound) addOpen(owner, number uint64) *open {
 	if !c.s.roomFor(len(x.states), statesMax) {
 		return nil
 	}
-	o := &open{number: number, key: opened{c.cur.ino, owner}, below: place{c.cur.export.volume, c.cur.export.root}, from: c.call.Conn.Remote}
+	o := &open{number: number, key: opened{c.cur.ino, owner}, below: c.cur.export.origin(), from: c.call.Conn.Remote}
 	o.mu.Lock()
 	x.opens[o.key], x.states[number] = o, o
 	return o

@@ -53,6 +53,7 @@ var families = []family{
 	{prefix: "export/", kind: wire.EventExport},
 	{prefix: "export-keytab", kind: wire.EventExport, label: "keytab", secret: true},
 	{prefix: "export-principal/", kind: wire.EventExport, label: "principal ", quiet: []string{"name"}},
+	{prefix: wire.PublishedDirectoryDocuments, kind: wire.EventExport, label: "published directory ", secret: true},
 	{prefix: gatewayPrefix, kind: wire.EventGateway, shared: true},
 	{prefix: "gateway-ports"},
 	{prefix: imagePrefix, kind: wire.EventImage, quiet: []string{"format", "pool", "name", "uuid", "created", "inode", "snapshots"}, shared: true},
@@ -138,8 +139,8 @@ func changesOf(tx meta.Tx, m *wire.PutDocuments) (out []change, err error) {
 			return nil, err
 		}
 		c.subject, c.verb = c.label+d.Name[len(c.prefix):], Verb(!there && c.prefix != iscsiSettings, created)
-		if c.prefix == wire.ImageTargetDocuments {
-			c.subject = strings.TrimSuffix(c.subject, "/")
+		if c.prefix == wire.ImageTargetDocuments || c.prefix == wire.PublishedDirectoryDocuments {
+			c.subject = strings.Replace(strings.TrimSuffix(c.subject, "/"), "//", " for ", 1)
 		}
 		if d.Delete {
 			c.verb, c.now = deleted, nil

@@ -38,6 +38,7 @@ var families = []family{
 	{"owner/", (*check).hasUUID, (*check).deletesUnitState},
 	{"lun/", (*check).hasUUID, (*check).deletesUnitState},
 	{"export/", (*check).inOwnVolume, nil},
+	{wire.PublishedDirectoryDocuments, (*check).inOwnVolume, (*check).writesPublishedDirectory},
 	{"address", func(_ *check, rest string) bool {
 		return strings.HasPrefix(rest, "/") || strings.HasPrefix(rest, "-node/")
 	}, nil},
@@ -133,6 +134,15 @@ func (c *check) putsRecords(m *wire.PutDocuments) {
 
 // writesImageTarget checks only the name, from which the gateways derive the target and its image.
 func (c *check) writesImageTarget(_ *wire.Document, path string) { c.provisionsIn(path) }
+
+// writesPublishedDirectory checks only the name, because gateways ignore a record that names another volume.
+// The volume of a pool's images has files that the key cannot use directly.
+func (c *check) writesPublishedDirectory(_ *wire.Document, source string) {
+	volume, _, _ := strings.Cut(source, ":")
+	if _, ofImages := ashlar.ImagePool(volume); ofImages || !c.hasNamed(volume) {
+		c.refuse(ashlar.Permission, "cannot publish a directory of volume %s; create a key with `ashlar key create --provision --volume VOLUME`", ashlar.Printable(volume))
+	}
+}
 
 func (c *check) cryptsTargetSecret(m *wire.CryptTargetSecret) {
 	path, ok := strings.CutPrefix(m.Record, wire.ImageTargetDocuments)

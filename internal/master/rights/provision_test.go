@@ -35,11 +35,11 @@ func write(name string, value []byte) *wire.PutDocuments {
 
 var (
 	visibleRecords = []string{
-		"address-node/n1", "address/192.0.2.1", "export/ours:/", "gateway/n1", "image-target/vm/old/", "image/vm/old", "image/vm/served",
+		"address-node/n1", "address/192.0.2.1", "export-published/ours:/d//n/", "export/ours:/", "gateway/n1", "image-target/vm/old/", "image/vm/old", "image/vm/served",
 		"lun/" + untagged(1), "owner/" + untagged(1), "portal/192.0.2.1:3260",
 	}
 	hiddenRecords = []string{
-		"account/a", "addressbook", "export-keytab", "export/theirs:/", "gateway-ports", "image-target/vm2/old/", "image/vm2/old", "iscsi",
+		"account/a", "addressbook", "export-keytab", "export-published/theirs:/d//n/", "export/theirs:/", "gateway-ports", "image-target/vm2/old/", "image/vm2/old", "iscsi",
 		"lun-file/0", "lun/" + untagged(2), "owner/" + untagged(2), "s3key/k", "schedule/s", "target/t",
 	}
 )
@@ -93,6 +93,7 @@ func TestAProvisioningKeyStaysInItsPoolsAndVolumes(t *testing.T) {
 			"ask for an owner":      &wire.GetImageOwner{UUID: untagged(1)},
 			"publish an image":      write("image-target/vm/old/", []byte("{}")),
 			"decrypt its secret":    &wire.CryptTargetSecret{Record: "image-target/vm/old/", Decrypt: true},
+			"publish a directory":   write("export-published/ours:/d//n/", []byte("{}")),
 			"set a directory quota": &wire.SetQuota{Inode: dir(s.ours)},
 		},
 		ashlar.Busy: {
@@ -126,6 +127,8 @@ func TestAProvisioningKeyStaysInItsPoolsAndVolumes(t *testing.T) {
 			"trash a foreign record":       trash(record("vm2", "old", untagged(2), s.pool.file)),
 			"trash a record in a journal":  &wire.Journal{List: []wire.Journaled{{Body: &wire.SetXattr{Name: wire.TrashImageXattr}}}},
 			"write an owner record":        write("owner/"+untagged(1), []byte("{}")),
+			"publish a foreign directory":  write("export-published/theirs:/d//n/", []byte("{}")),
+			"publish the files of a pool":  write("export-published/"+ashlar.ImageVolume("vm")+":///n/", []byte("{}")),
 			"write an export":              write("export/ours:/", []byte("{}")),
 			"remove an address":            write("address/192.0.2.1", nil),
 			"ask for a foreign owner":      &wire.GetImageOwner{UUID: untagged(2)},
