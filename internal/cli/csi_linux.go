@@ -18,7 +18,7 @@ func newCSICmd(g *global) *cobra.Command {
 	return newNoun("csi", "run the storage driver for Kubernetes",
 		`Runs the Container Storage Interface (CSI) driver. It offers block volumes over
 iSCSI and shared volumes over NFS. The Helm chart starts these commands for you.`,
-		"  ashlar csi controller --portal 10.0.0.100 --nfs-server 10.0.0.100\n  ashlar csi node --node-name worker1",
+		"  ashlar csi controller --portal 10.0.0.100\n  ashlar csi node --node-name worker1",
 		newCSIControllerCmd(g), newCSINodeCmd(g))
 }
 
@@ -55,7 +55,7 @@ func (o *csiOptions) serve(ctx context.Context, g *global, s *csi.Server) error 
 
 func newCSIControllerCmd(g *global) *cobra.Command {
 	var o csiOptions
-	var portals, servers []string
+	var portals, servers, clients []string
 	c := &cobra.Command{
 		Use: "controller", Short: "create, attach and delete Kubernetes volumes",
 		Long: `Runs the CSI controller service until you interrupt the command. It needs a key
@@ -64,19 +64,24 @@ with the right to provision in the pools and volumes of your storage classes.
 Give floating addresses to --portal and --nfs-server. If you give several, the
 controller spreads the volumes over them. A change applies to new attachments.
 
+Shared volumes need no export. Each node gets a secret path for each volume that
+is attached to it, and can use it from the addresses in --nfs-client. Without
+that flag, the rules of an export that contains the volume apply to the path.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: `  ashlar csi controller --portal 10.0.0.100 --nfs-server 10.0.0.100
+		Example: `  ashlar csi controller --nfs-server 10.0.0.100 --nfs-client 10.0.1.0/24
   ashlar csi controller --cluster k8s.toml --portal 10.0.0.100,10.0.0.101`,
 		Args: args(0, 0), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(c *cobra.Command, _ []string) error { return runCSIController(c.Context(), g, o, portals, servers) },
+		RunE: func(c *cobra.Command, _ []string) error { return runCSIController(c.Context(), g, o, portals, servers, clients) },
 	}
 	o.addFlags(c)
 	c.Flags().StringSliceVar(&portals, "portal", nil, "iSCSI portals for block volumes, as IP[:PORT]")
 	c.Flags().StringSliceVar(&servers, "nfs-server", nil, "NFS servers for shared volumes, as HOST[:PORT]")
+	c.Flags().StringSliceVar(&clients, "nfs-client", nil, "the nodes' addresses or networks, from which they mount shared volumes")
 	return c
 }
 
-func runCSIController(ctx context.Context, g *global, o csiOptions, portals, servers []string) (err error) {
+func runCSIController(ctx context.Context, g *global, o csiOptions, portals, servers, clients []string) (err error) {
 	if err := o.check(); err != nil {
 		return err
 	}
@@ -93,8 +98,13 @@ func runCSIController(ctx context.Context, g *global, o csiOptions, portals, ser
 			return usagef("invalid --nfs-server: %v", err)
 		}
 	}
+	for i := range clients {
+		if clients[i], err = admin.ParseAddressRule(clients[i]); err != nil {
+			return usagef("invalid --nfs-client: %v", err)
+		}
+	}
 	return g.session(ctx, func(c *client.Client) error {
-		return o.serve(ctx, g, &csi.Server{Controller: csi.NewController(c, portals, servers)})
+		return o.serve(ctx, g, &csi.Server{Controller: csi.NewController(c, portals, servers, clients)})
 	})
 }
 

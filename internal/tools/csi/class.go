@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"maps"
 	"math"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,14 +27,13 @@ type class struct {
 	blockSize uint32 // 0 is the default, or the block size of a clone's source
 	limits    admin.IOLimits
 
-	export   string
 	uid, gid uint64
 	mode     fs.FileMode
 }
 
 var classParameters = map[string][]string{
 	kindBlock:  {"kind", "pool", "blockSize", "iops", "bandwidth"},
-	kindShared: {"kind", "volume", keyExport, "uid", "gid", "mode"},
+	kindShared: {"kind", "volume", "export", "uid", "gid", "mode"},
 }
 
 // ownParameters lists the names of parameters, without those that the sidecars add.
@@ -80,10 +78,7 @@ func (c *class) set(name, value string) (err error) {
 		c.limits.IOPS, err = parseNumber(value)
 	case "bandwidth":
 		c.limits.Bandwidth, err = config.ParseSize(value)
-	case keyExport:
-		if c.export = value; !path.IsAbs(value) {
-			return errors.New("expected the absolute path by which NFS clients mount the volume's root")
-		}
+	case "export": // it has no effect since 0.16.0, but Kubernetes cannot remove it from a class
 	case "uid":
 		c.uid, err = parseNumber(value)
 	case "gid":
@@ -136,6 +131,11 @@ func checkCapabilities(kind string, all ...*spec.VolumeCapability) error {
 		}
 	}
 	return nil
+}
+
+// onlyReads reports whether an access mode forbids writes.
+func onlyReads(c *spec.VolumeCapability) bool {
+	return strings.HasSuffix(c.GetAccessMode().GetMode().String(), "_READER_ONLY")
 }
 
 const (

@@ -49,9 +49,10 @@ type Controller struct {
 }
 
 // NewController returns a controller that directs nodes to the given iSCSI portals and NFS servers.
-func NewController(c *client.Client, portals, nfsServers []string) *Controller {
+// nfsClients has the addresses and networks from which the nodes connect to those servers.
+func NewController(c *client.Client, portals, nfsServers, nfsClients []string) *Controller {
 	return &Controller{
-		backends:  map[string]backend{kindBlock: images{c}, kindShared: &directories{client: c, volumes: map[ashlar.VolumeID]*client.Volume{}}},
+		backends:  map[string]backend{kindBlock: images{c}, kindShared: &directories{client: c, clients: nfsClients, volumes: map[ashlar.VolumeID]*client.Volume{}}},
 		addresses: map[string][]string{kindBlock: portals, kindShared: nfsServers},
 	}
 }
@@ -122,9 +123,6 @@ func (c *Controller) CreateVolume(ctx context.Context, r *spec.CreateVolumeReque
 		return nil, err
 	}
 	v := &spec.Volume{VolumeId: h.String(), CapacityBytes: d.Size, ContentSource: r.VolumeContentSource}
-	if class.export != "" {
-		v.VolumeContext = map[string]string{keyExport: class.export}
-	}
 	return &spec.CreateVolumeResponse{Volume: v}, nil
 }
 
@@ -251,7 +249,7 @@ func (c *Controller) ControllerPublishVolume(ctx context.Context, r *spec.Contro
 	return &spec.ControllerPublishVolumeResponse{PublishContext: published}, err
 }
 
-// ControllerUnpublishVolume fences a node from a block volume.
+// ControllerUnpublishVolume ends a node's access. It fences the node from a block volume.
 func (c *Controller) ControllerUnpublishVolume(ctx context.Context, r *spec.ControllerUnpublishVolumeRequest) (*spec.ControllerUnpublishVolumeResponse, error) {
 	h, err := parseVolumeID(r.VolumeId)
 	if err != nil || r.NodeId != "" && !strings.HasPrefix(r.NodeId, nodePrefix) { // ControllerPublishVolume refuses both

@@ -46,10 +46,11 @@ func (p *controllerProcess) kill() {
 	}
 }
 
-func (s *site) restart() {
+func (s *site) restart(flags ...string) {
 	s.kill()
 	endpoint := "unix://" + filepath.Join(s.Dir, "csi.sock")
 	cmd := exec.Command(s.Binary, "csi", "controller", "--cluster", filepath.Join(s.Dir, "csi.toml"), "--endpoint", endpoint, "--portal", "127.0.0.1", "--nfs-server", "127.0.0.1")
+	cmd.Args = append(cmd.Args, flags...)
 	var err error
 	s.process, err = harness.StartProcess(cmd, filepath.Join(s.Dir, "csi.log"))
 	s.Check(err)
@@ -111,12 +112,13 @@ func TestTheControllerOnACluster(t *testing.T) {
 	defer s.kill()
 	s.restart()
 	for name, test := range map[string]func(*testing.T, *site){
-		"snapshots outlive their source":           snapshotsOutliveTheirSource,
-		"a retry completes an image clone":         aRetryCompletesAnImageClone,
-		"a killed controller leaves no half clone": aKilledControllerLeavesNoHalfClone,
-		"deletion removes only the named volume":   deletionRemovesOnlyTheNamedVolume,
-		"an image has one node":                    anImageHasOneNode,
-		"the key limits the classes":               theKeyLimitsTheClasses,
+		"snapshots outlive their source":                snapshotsOutliveTheirSource,
+		"a retry completes an image clone":              aRetryCompletesAnImageClone,
+		"a killed controller leaves no half clone":      aKilledControllerLeavesNoHalfClone,
+		"deletion removes only the named volume":        deletionRemovesOnlyTheNamedVolume,
+		"an image has one node":                         anImageHasOneNode,
+		"each node has its own path to a shared volume": eachNodeHasItsOwnPathToASharedVolume,
+		"the key limits the classes":                    theKeyLimitsTheClasses,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s.T = t

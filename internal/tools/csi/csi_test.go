@@ -51,12 +51,12 @@ func wantError(t *testing.T, err error, code codes.Code, text string) {
 }
 
 func TestABadParameterIsNamed(t *testing.T) {
-	c := NewController(nil, nil, nil)
+	c := NewController(nil, nil, nil, nil)
 	for class, name := range map[string]string{
 		"": "kind", "kind=file": "kind", "kind=block poool=a": "poool", "kind=block volume=a": "volume", "kind=block pool=": "pool",
 		"kind=block pool=a/b": "pool", "kind=block blockSize=1024": "blockSize", "kind=block iops=-1": "iops", "kind=block iops=2000000000": "iops",
 		"kind=block bandwidth=fast": "bandwidth", "kind=shared": "volume", "kind=shared volume=.images.default": "volume",
-		"kind=shared volume=a export=b": "export", "kind=shared volume=a uid=root": "uid", "kind=shared volume=a gid=": "gid", "kind=shared volume=a mode=999": "mode",
+		"kind=shared volume=a uid=root": "uid", "kind=shared volume=a gid=": "gid", "kind=shared volume=a mode=999": "mode",
 	} {
 		_, err := c.CreateVolume(t.Context(), claim("a", class, 1))
 		wantError(t, err, codes.InvalidArgument, `"`+name+`"`)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
 
@@ -30,9 +31,13 @@ const (
 
 func (h handle) dir() string { return path.Join(homeDir, h.name) }
 
+// data returns the absolute path of the directory that pods use.
+func (h handle) data() string { return path.Join("/", h.dir(), dataDir) }
+
 // directories is the backend of shared volumes.
 type directories struct {
-	client *client.Client
+	client  *client.Client
+	clients []string // the addresses and networks of the nodes
 
 	mu      sync.Mutex
 	volumes map[ashlar.VolumeID]*client.Volume // a client keeps every opened volume until it is closed
@@ -188,7 +193,7 @@ func (b *directories) remove(ctx context.Context, h handle) error {
 	if _, err := readRecord(v, h); err != nil {
 		return ignore(err, ashlar.NotExist)
 	}
-	if err := v.MkdirAll(deletedDir, 0o700); err != nil {
+	if err := cmp.Or(b.unpublish(ctx, h, ""), v.MkdirAll(deletedDir, 0o700)); err != nil {
 		return err
 	}
 	if err := ignore(v.Rename(h.dir(), deleted), ashlar.NotExist); err != nil {
@@ -197,10 +202,56 @@ func (b *directories) remove(ctx context.Context, h handle) error {
 	return v.RemoveAll(deleted)
 }
 
-// publish changes nothing, because the volume's export already admits the nodes.
-func (*directories) publish(_ context.Context, h handle, r *spec.ControllerPublishVolumeRequest, address string) (map[string]string, error) {
-	export := cmp.Or(r.VolumeContext[keyExport], h.container)
-	return map[string]string{keyServer: address, keyPath: path.Join("/", export, h.dir(), dataDir)}, nil
+// publish gives the node its own secret path to the volume.
+func (b *directories) publish(ctx context.Context, h handle, r *spec.ControllerPublishVolumeRequest, address string) (map[string]string, error) {
+	rules, err := b.rules(ctx, h, r.VolumeCapability.GetMount().GetMountFlags())
+	if err != nil {
+		return nil, err
+	}
+	for i := range rules {
+		rules[i].ReadOnly = rules[i].ReadOnly || onlyReads(r.VolumeCapability)
+	}
+	mount, err := admin.PublishDirectory(ctx, b.client, admin.PublishedDirectory{Volume: h.container, Path: h.data(), Client: nodeName(r.NodeId), Rules: rules})
+	return map[string]string{keyServer: address, keyPath: mount}, err
 }
 
-func (*directories) unpublish(context.Context, handle, string) error { return nil }
+// rules returns the export rules for the nodes. They require the protection that the mount options ask for.
+func (b *directories) rules(ctx context.Context, h handle, mountFlags []string) ([]admin.ExportRule, error) {
+	if len(b.clients) == 0 {
+		return b.exportRules(ctx, h)
+	}
+	options := map[string]string{}
+	for option := range strings.SplitSeq(strings.Join(mountFlags, ","), ",") {
+		name, value, _ := strings.Cut(option, "=")
+		options[name] = value
+	}
+	rule := admin.ExportRule{Squash: admin.SquashNone, UID: ashlar.Nobody, GID: ashlar.Nobody}
+	_, rule.AnyPort = options["noresvport"]
+	if err := rule.SetSecurity(options["sec"], options["xprtsec"]); err != nil {
+		return nil, invalidf("cannot use the storage class's mountOptions: %v", err)
+	}
+	var rules []admin.ExportRule
+	for _, rule.To = range b.clients {
+		rules = append(rules, rule)
+	}
+	return rules, nil
+}
+
+// exportRules returns the rules of the innermost export that contains a volume. Installations from before
+// 0.16.0 name their nodes only there.
+func (b *directories) exportRules(ctx context.Context, h handle) (rules []admin.ExportRule, err error) {
+	all, _, err := admin.ReadExports(ctx, b.client)
+	for _, e := range all { // an inner export follows the outer ones
+		if e.Contains(&admin.Export{Volume: h.container, Path: h.data()}) {
+			rules = e.Rules
+		}
+	}
+	if err == nil && rules == nil {
+		err = errorf(codes.FailedPrecondition, "cannot attach %s, because the controller does not know the nodes' addresses; set nfsClients in the chart, or start it with --nfs-client", h)
+	}
+	return rules, err
+}
+
+func (b *directories) unpublish(ctx context.Context, h handle, node string) error {
+	return admin.UnpublishDirectory(ctx, b.client, h.container, h.data(), nodeName(node))
+}

@@ -71,8 +71,8 @@ func mountNFS(ctx context.Context, h handle, published map[string]string, dir st
 		options = append(options, "vers=4.2")
 	}
 	if err := mount(ctx, "nfs", source, dir, slices.Concat(safeOptions, options, flags)); err != nil {
-		return fmt.Errorf("cannot mount %s: %w; check the storage class's mountOptions and %q, and that `ashlar export list` shows %s:/ for this node",
-			source, err, keyExport, h.container)
+		return fmt.Errorf("cannot mount %s: %w; check the storage class's mountOptions",
+			source, err)
 	}
 	return nil
 }

@@ -38,8 +38,8 @@ const (
 	keyPath   = "path"
 )
 
-// keyExport is the storage class parameter that the volume context repeats.
-const keyExport = "export"
+// nodeName returns the part of a node's ID that differs between nodes.
+func nodeName(id string) string { return strings.TrimPrefix(id, nodePrefix) }
 
 var (
 	// validName matches the names of pools, volumes and images.

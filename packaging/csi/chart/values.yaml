@@ -9,6 +9,8 @@ keySecret: ashlar-key
 portals: []
 # Floating addresses for shared volumes, as HOST or HOST:PORT.
 nfsServers: []
+# The addresses or networks from which the nodes connect to nfsServers.
+nfsClients: []
 
 # Each installation in one Kubernetes cluster needs its own driver name. Never change it while volumes exist.
 driverName: csi.ashlarfs.github.io

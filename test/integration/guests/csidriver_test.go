@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/tools/csi"
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -30,7 +31,6 @@ type csiCluster struct {
 func newCSICluster(t *testing.T) *csiCluster {
 	c := &csiCluster{cluster: newCluster(t, 1)}
 	c.gateway, _, _ = net.SplitHostPort(c.gateways[0].portal)
-	c.Ashlar("export", "add", "main:/", "--to", network+"0/24", "--squash", "none")
 	c.startController(c.Ashlar, nil)
 	return c
 }
@@ -46,7 +46,7 @@ func (c *csiCluster) startController(ashlar func(...string) string, dial func(co
 	c.T.Cleanup(func() { sdk.Close(context.Background()) })
 	l, err := net.Listen("tcp", Host+":0") // csi-sanity calls from a guest
 	c.Check(err)
-	controller := csi.NewController(sdk, []string{c.gateway + ":3260"}, []string{c.gateway})
+	controller := csi.NewController(sdk, []string{c.gateway + ":3260"}, []string{c.gateway}, []string{admin.AllAddresses})
 	go (&csi.Server{Name: csi.DriverName, Version: "test", Logger: slog.New(slog.DiscardHandler), Controller: controller}).Serve(c.Ctx, l)
 	c.endpoint = l.Addr().String()
 	c.ControllerClient = spec.NewControllerClient(c.dial(c.endpoint))

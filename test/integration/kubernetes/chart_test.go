@@ -15,7 +15,7 @@ func testImage(s *site) {
 func testChart(s *site) {
 	const (
 		render = "helm template other dist/csi-chart --set image=ashlar-csi:1,driverName=other.example.com"
-		both   = render + " --set 'portals={127.0.0.1,[::1]:3260},nfsServers={127.0.0.1}'"
+		both   = render + " --set 'portals={127.0.0.1,[::1]:3260},nfsServers={127.0.0.1},nfsClients={127.0.0.1}'"
 		check  = " | kubectl create --dry-run=server --validate=strict --warnings-as-errors -f -"
 	)
 	s.write("other.yaml", `
@@ -36,6 +36,8 @@ storageClasses:
 		}
 	}
 	s.fails(render, "set portals")
+	s.fails(render+" --set 'nfsServers={127.0.0.1}'", "set nfsClients")
+	s.sh(render + " --is-upgrade --set 'nfsServers={127.0.0.1}'") // the values of 0.15.0
 	s.fails(both+" --set image=", "set image")
 	s.fails(both+" --set networkPolicy.namespace=default", "namespace")
 	s.fails(both+" --set storageClasses.ashlar-shared.parameters.mode=770", "mode")

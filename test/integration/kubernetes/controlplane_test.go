@@ -19,21 +19,20 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-const (
-	apiServer = "https://127.0.0.1:6443"
-	// certificate is the file in which the API server stores its own certificate and CA.
-	certificate = "certs/apiserver.crt"
-)
+// certificate is the file in which the API server stores its own certificate and CA.
+const certificate = "certs/apiserver.crt"
 
-// startControlPlane starts the parts of Kubernetes that need no node.
-func (s *site) startControlPlane() {
+func (s *site) apiServer() string { return "https://" + s.address + ":6443" }
+
+// startControlPlane starts the parts of Kubernetes that need no node, and the further controllers in ",A,B".
+func (s *site) startControlPlane(controllers string) {
 	s.token = rand.Text()
 	s.write("tokens", s.token+",admin,admin,system:masters\n")
 	s.write("kubeconfig", fmt.Sprintf(`
 current-context: test
 contexts: [{name: test, context: {cluster: test, user: admin}}]
 clusters: [{name: test, cluster: {server: %q, certificate-authority: %s}}]
-users: [{name: admin, user: {token: %q}}]`, apiServer, certificate, s.token))
+users: [{name: admin, user: {token: %q}}]`, s.apiServer(), certificate, s.token))
 	s.write("audit.yaml", `
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -44,11 +43,12 @@ rules: [{level: Metadata, userGroups: ["system:serviceaccounts"]}]`)
 	s.AddMemoryDisk("etcd", 1<<30)
 	s.start("etcd", "--data-dir=etcd/disk/data --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379")
 	// The estimates of list costs need a newer etcd than conda-forge's.
-	server := s.start("kube-apiserver", `--etcd-servers=http://127.0.0.1:2379 --bind-address=127.0.0.1 --advertise-address=127.0.0.1
+	server := s.start("kube-apiserver", `--etcd-servers=http://127.0.0.1:2379 --bind-address=`+s.address+` --advertise-address=`+s.address+`
+		--kubelet-preferred-address-types=InternalIP
 		--endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24 --cert-dir=certs --token-auth-file=tokens
 		--feature-gates=SizeBasedListCostEstimate=false
 		--authorization-mode=RBAC --allow-privileged --audit-policy-file=audit.yaml --audit-log-path=audit.json
-		--service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key --service-account-issuer=`+apiServer)
+		--service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key --service-account-issuer=`+s.apiServer())
 	roots := x509.NewCertPool()
 	s.Eventually("the API server has a certificate", func() bool {
 		s.Check(server.Failure())
@@ -67,7 +67,7 @@ rules: [{level: Metadata, userGroups: ["system:serviceaccounts"]}]`)
 	s.sh("kubectl create -f " + filepath.Join(*tools, "crd") + "; kubectl wait --for=condition=Established --all crd")
 	// With its default of 20 requests a second, the test would measure the controller manager's rate limit.
 	s.start("kube-controller-manager", `--kubeconfig=kubeconfig --leader-elect=false --secure-port=0 --kube-api-qps=500 --kube-api-burst=500
-		--controllers=persistentvolume-binder,pvc-protection,pv-protection,serviceaccount,deployment,replicaset,daemonset`)
+		--controllers=persistentvolume-binder,pvc-protection,pv-protection,serviceaccount,deployment,replicaset,daemonset`+controllers+" --root-ca-file="+certificate)
 	s.start(filepath.Join(*tools, "snapshot-controller"), "--kubeconfig=kubeconfig --kube-api-qps=100")
 }
 
@@ -85,7 +85,7 @@ func (s *site) start(program, args string) *harness.Process {
 
 // request calls the API server as an administrator. Starting kubectl would cost more than a claim does.
 func (s *site) request(method, path, yaml string) (io.ReadCloser, error) {
-	r, err := http.NewRequestWithContext(s.Ctx, method, apiServer+path, strings.NewReader(yaml))
+	r, err := http.NewRequestWithContext(s.Ctx, method, s.apiServer()+path, strings.NewReader(yaml))
 	if err != nil {
 		return nil, err
 	}

@@ -18,22 +18,35 @@ import (
 // site is an Ashlar cluster and a Kubernetes control plane in which the chart is installed.
 type site struct {
 	*harness.Fixture
-	api   *http.Client
-	token string // of the Kubernetes administrator
+	address string // of the API server and the gateway
+	api     *http.Client
+	token   string // of the Kubernetes administrator
 
 	controller *pod
 	driver     spec.ControllerClient
 	nodeIDs    [2]string
 }
 
-// install follows the manual.
-func install(t *testing.T) *site {
-	s := &site{Fixture: harness.StartFixture(t, "--portal", "127.0.0.1:3260")}
-	s.startControlPlane()
+// newSite starts Ashlar and the control plane at an address. See startControlPlane for controllers.
+func newSite(t *testing.T, address, controllers string) *site {
+	s := &site{Fixture: harness.StartFixture(t, "--portal", address+":3260"), address: address}
+	s.startControlPlane(controllers)
 	s.Check(os.Symlink(*dist, s.path("dist")))
-	s.sh("umoci raw unpack --image dist/csi-image:latest image")
-	t.Log(s.sh(strings.NewReplacer("10.0.0.100", "127.0.0.1", "10.0.1.0/24", "127.0.0.1").Replace(s.example("ashlar pool create"))))
+	return s
+}
+
+// installChart follows the manual, with further flags for Helm.
+func (s *site) installChart(flags string) {
+	ours := strings.NewReplacer("10.0.0.100", s.address, "10.0.1.0/24", s.address+"/24")
+	s.T.Log(s.sh(strings.TrimSpace(ours.Replace(s.example("ashlar pool create"))) + flags))
 	s.AwaitRedundancy()
+}
+
+// install returns a site without a kubelet, on which the test runs the chart's pods.
+func install(t *testing.T) *site {
+	s := newSite(t, "127.0.0.1", "")
+	s.sh("umoci raw unpack --image dist/csi-image:latest image")
+	s.installChart("")
 	s.controller = s.startPod("controller", "")
 	s.driver = spec.NewControllerClient(s.connect(s.controller))
 	for i, name := range []string{"node1", "node2"} {

@@ -88,6 +88,12 @@ func (s *site) attached(volume object, node int, use func(attachment)) attachmen
 	s.T.Helper()
 	a, err := s.tryAttach(volume, node)
 	s.Check(err)
+	if a.context["target"] == "" {
+		s.Eventually("the gateway serves the volume", func() bool {
+			_, err := s.try("nfs-ls " + a.url())
+			return err == nil
+		})
+	}
 	use(a)
 	_, err = s.driver.ControllerUnpublishVolume(s.Ctx, &spec.ControllerUnpublishVolumeRequest{VolumeId: volume.Spec.CSI.VolumeHandle, NodeId: a.node})
 	s.Check(err)
@@ -151,6 +157,8 @@ func testLifecycle(s *site, kind string) {
 	s.attached(volume, 1, func(a attachment) {
 		if kind == "block" {
 			s.fails(old.write(4), "Failed to log in")
+		} else {
+			s.fails(old.write(4), "MNT3ERR_NOENT")
 		}
 		s.sh(a.verify(3))
 	})

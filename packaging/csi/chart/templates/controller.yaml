@@ -1,6 +1,9 @@
 {{- if not (or .Values.portals .Values.nfsServers) }}
 {{- fail "set portals, nfsServers or both to floating addresses from `ashlar address list`" }}
 {{- end }}
+{{- if and .Values.nfsServers (not .Values.nfsClients) .Release.IsInstall }}
+{{- fail "set nfsClients to the networks of the Kubernetes nodes, such as 10.0.1.0/24" }}
+{{- end }}
 {{- /* The sidecars and their own arguments. Unused features are off, because they need more permissions. */}}
 {{- $sidecars := dict "provisioner" list "attacher" list }}
 {{- $_ := set $sidecars "resizer" (list "--handle-volume-inuse-error=false" "--feature-gates=VolumeAttributesClass=false") }}
@@ -54,6 +57,9 @@ spec:
             {{- end }}
             {{- range .Values.nfsServers }}
             - {{ print "--nfs-server=" . | quote }}
+            {{- end }}
+            {{- range .Values.nfsClients }}
+            - {{ print "--nfs-client=" . | quote }}
             {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext: {{ include "ashlar.unprivileged" . }}

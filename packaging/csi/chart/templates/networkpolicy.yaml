@@ -1,5 +1,5 @@
 {{- /*
-Pods usually leave their node under its address, so an export to the nodes also admits them.
+Pods usually leave their node under its address, so a pod that knows a volume's secret path can use it.
 The policy names a port instead of addresses, because a gateway serves NFS at all of its addresses.
 */}}
 {{- $port := .Values.networkPolicy.nfsPort }}
