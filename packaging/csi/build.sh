@@ -40,7 +40,9 @@ for deb in "$work"/archives/*.deb; do
 	dpkg-deb --field "$deb" >"$root/var/lib/dpkg/status.d/$(dpkg-deb --field "$deb" Package)" # for vulnerability scanners
 done
 ln -sf /proc/self/mounts "$root/etc/mtab" # e2fsck and resize2fs look for mounts here
-packaging/image.sh "$binary" "$dist/csi-image" "$root" '"Cmd":["csi","--help"],"Env":["PATH=/usr/sbin:/usr/bin:/sbin:/bin"]'
+# nsenter also searches this path for the host's iscsiadm, which Talos has in /usr/local and NixOS in /run.
+path=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/run/current-system/sw/bin
+packaging/image.sh "$binary" "$dist/csi-image" "$root" '"Cmd":["csi","--help"],"Env":["PATH='$path'"]'
 
 rm -rf "$dist/csi-chart"
 cp -r packaging/csi/chart "$dist/csi-chart"

@@ -57,12 +57,12 @@ func (d disk) awaitSize(size int64) (err error) {
 	return err
 }
 
-// release prepares a logout. It fails while the disk is mounted in any namespace, or is still being
-// unmounted. Other errors mean that the disk is unreachable, which must not prevent the logout.
-func (d disk) release() error {
+// flushUnused flushes the disk. It fails while the disk is mounted in any namespace, is still being unmounted,
+// or belongs to another device. It ignores an unreachable disk, which must not prevent a logout.
+func (d disk) flushUnused() error {
 	f, err := os.OpenFile(d.path(), os.O_RDONLY|os.O_EXCL|unix.O_NONBLOCK, 0)
 	if errors.Is(err, unix.EBUSY) {
-		return errorf(codes.FailedPrecondition, "cannot disconnect %s, because it is in use; stop its pods, and exclude it from multipath and LVM on this node", d.path())
+		return errorf(codes.FailedPrecondition, "%s is in use by %s", d.path(), d.describeHolder())
 	}
 	if err == nil {
 		_ = f.Sync()

@@ -38,6 +38,9 @@ func mountDisk(ctx context.Context, h handle, d disk, dir string, o *spec.Volume
 	m, ok, err := drive.MountAt(dir)
 	if err == nil && !ok {
 		if err := prepareAndMount(ctx, h, d, dir, o); err != nil {
+			if busy := d.flushUnused(); busy != nil { // every step fails on such a disk, with misleading advice
+				return fmt.Errorf("cannot mount %s: %w", h, busy)
+			}
 			return err
 		}
 		m, ok, err = drive.MountAt(dir)

@@ -116,8 +116,8 @@ func (i initiator) awaitDisk(ctx context.Context, a attachment) (d disk, err err
 // logout ends the sessions of all attachments of a volume, and deletes their records.
 func (i initiator) logout(ctx context.Context, h handle) error {
 	for _, d := range disks(ifacePrefix(h)) {
-		if err := d.release(); err != nil {
-			return err
+		if err := d.flushUnused(); err != nil {
+			return fmt.Errorf("cannot disconnect %s: %w", h, err)
 		}
 	}
 	for _, session := range sessions(ifacePrefix(h)) {

@@ -3,9 +3,8 @@ package csi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
@@ -102,7 +101,13 @@ func (n *Node) NodeUnstageVolume(ctx context.Context, r *spec.NodeUnstageVolumeR
 }
 
 func (n *Node) unstage(ctx context.Context, h handle, dir string) error {
-	if err := unmount(dir); err != nil || h.kind == kindShared {
+	if h.kind == kindShared {
+		if m, _, _ := drive.MountAt(dir); isNFS(m) { // unmount reports the error
+			flushNFS(dir)
+		}
+		return unmount(dir)
+	}
+	if err := unmountEverywhere(dir); err != nil {
 		return err
 	}
 	return n.initiator.logout(ctx, h)
@@ -118,9 +123,7 @@ func (*Node) NodePublishVolume(ctx context.Context, r *spec.NodePublishVolumeReq
 	if err != nil {
 		return nil, err
 	}
-	mode := r.VolumeCapability.AccessMode.Mode
-	readOnly := r.Readonly || mode == spec.VolumeCapability_AccessMode_SINGLE_NODE_READER_ONLY || mode == spec.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
-	return &spec.NodePublishVolumeResponse{}, bind(ctx, source, r.TargetPath, readOnly)
+	return &spec.NodePublishVolumeResponse{}, bind(ctx, source, r.TargetPath, r.Readonly || onlyReads(r.VolumeCapability))
 }
 
 // stagedSource returns the device or directory of a staged volume. Without its checks, a pod could
@@ -144,10 +147,7 @@ func stagedSource(h handle, r *spec.NodePublishVolumeRequest) (string, error) {
 
 // NodeUnpublishVolume undoes NodePublishVolume. It does not need the cluster.
 func (*Node) NodeUnpublishVolume(_ context.Context, r *spec.NodeUnpublishVolumeRequest) (*spec.NodeUnpublishVolumeResponse, error) {
-	if err := unmount(r.TargetPath); err != nil {
-		return nil, err
-	}
-	return &spec.NodeUnpublishVolumeResponse{}, ignore(os.Remove(r.TargetPath), fs.ErrNotExist)
+	return &spec.NodeUnpublishVolumeResponse{}, errors.Join(removeMountPoint(scratchPath(r.TargetPath)), removeMountPoint(r.TargetPath))
 }
 
 // mounted is a volume at a path of this node.

@@ -156,6 +156,7 @@ func TestCSINodeService(t *testing.T) {
 		{"volumes grow and are restored", csiVolumesGrowAndAreRestored},
 		{"data is never formatted", csiDataIsNeverFormatted},
 		{"a killed plugin does not disturb IO", csiKilledPluginDoesNotDisturbIO},
+		{"other users of a disk are evicted or named", csiOtherUsersOfADiskAreEvictedOrNamed},
 		{"unmounting needs no gateway", csiUnmountingNeedsNoGateway},
 	} {
 		t.Run(test.name, func(sub *testing.T) {
@@ -237,6 +238,36 @@ func csiDataIsNeverFormatted(t *testing.T, c *csiCluster, n *csiNode) {
 	n.unmount(other)
 	other.capability.GetMount().FsType = "xfs"
 	refused(other)
+}
+
+func csiOtherUsersOfADiskAreEvictedOrNamed(t *testing.T, c *csiCluster, n *csiNode) {
+	v := c.create("held", "ext4", 32*mib, "")
+	// agent starts a process with a private copy of the host's mounts, as a pod with a hostPath has.
+	agent := func(dir string) string {
+		return strings.TrimSpace(n.Run("cd /; unshare --mount sh -c 'cd %s; exec sleep 3600' >/dev/null 2>&1 & until grep -q sleep /proc/$!/comm; do sleep 0.1; done; echo $!", dir))
+	}
+	wantNamed := func(err error, holder string) {
+		t.Helper()
+		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), holder) || strings.Contains(err.Error(), "e2fsck") {
+			t.Errorf("the error does not name %s: %v", holder, err)
+		}
+	}
+	n.mount(v)
+	idle := agent("/")
+	n.unmount(v)
+
+	n.mount(v)
+	disk, busy := strings.TrimSpace(n.Run("findmnt -no SOURCE %s", v.path())), agent(v.staging())
+	n.unpublish(v, v.path())
+	_, err := n.NodeUnstageVolume(c.Ctx, &spec.NodeUnstageVolumeRequest{VolumeId: v.id, StagingTargetPath: v.staging()})
+	wantNamed(err, "process "+busy+" (sleep)")
+	n.Run("kill %s %s; modprobe dm_mod", idle, busy)
+
+	n.Until(slow, "dmsetup create --noudevsync mpatha --uuid mpath-1 --table '0 8 linear %s 0'", disk)
+	wantNamed(n.stage(v, n.attach(v)), "multipath device mpatha")
+	n.Until(slow, "dmsetup remove --noudevsync mpatha")
+	n.mount(v)
+	n.unmount(v)
 }
 
 func csiKilledPluginDoesNotDisturbIO(t *testing.T, c *csiCluster, n *csiNode) {

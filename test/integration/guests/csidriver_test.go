@@ -8,6 +8,7 @@ import (
 	"net"
 	"path"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
@@ -125,7 +126,8 @@ func (c *csiCluster) boot(name, replacementTimeout string) *csiNode {
 }
 
 func (n *csiNode) startPlugin() {
-	n.plugin = n.Start("echo $$ >/run/csi.pid; exec /tmp/ashlar csi node --endpoint unix:///run/csi.sock --node-name %s 2>/dev/ttyS0", n.Name)
+	// As in the chart, the driver has its own mount namespace with propagation in both directions.
+	n.plugin = n.Start("mount --make-rshared /; echo $$ >/run/csi.pid; exec unshare --mount --propagation unchanged /tmp/ashlar csi node --endpoint unix:///run/csi.sock --node-name %s 2>/dev/ttyS0", n.Name)
 	harness.EventuallySucceeds(n.t, "the node service answers", func() error {
 		info, err := n.NodeGetInfo(n.c.Ctx, nil)
 		n.id = info.GetNodeId()
@@ -179,6 +181,11 @@ func (n *csiNode) mount(v csiVolume) {
 func (n *csiNode) unmount(v csiVolume) {
 	n.t.Helper()
 	n.unpublish(v, v.path())
+	// The kubelet unstages a volume only if no other mount has the same device number and root.
+	if same := n.Run(`awk -v dir=%s '{id[$5] = $3 $4} END {for (m in id) if (m != dir && dir in id && id[m] == id[dir]) print m}' /proc/1/mountinfo`,
+		strings.TrimPrefix(v.staging(), "/var")); same != "" {
+		n.t.Errorf("the kubelet would take %s for a mount of %s", same, v.id)
+	}
 	n.c.ok(n.NodeUnstageVolume(n.c.Ctx, &spec.NodeUnstageVolumeRequest{VolumeId: v.id, StagingTargetPath: v.staging()}))
 	n.Run("rmdir %s", v.staging())
 }

@@ -38,6 +38,8 @@ storageClasses:
 	s.fails(render, "set portals")
 	s.fails(render+" --set 'nfsServers={127.0.0.1}'", "set nfsClients")
 	s.sh(render + " --is-upgrade --set 'nfsServers={127.0.0.1}'") // the values of 0.15.0
+	// SELinux would deny an unprivileged registrar the driver's socket.
+	s.sh(`test "$(kubectl -n ashlar get daemonset ashlar-node -o jsonpath='{..securityContext.privileged}')" = "true true"`)
 	s.fails(both+" --set image=", "set image")
 	s.fails(both+" --set networkPolicy.namespace=default", "namespace")
 	s.fails(both+" --set storageClasses.ashlar-shared.parameters.mode=770", "mode")

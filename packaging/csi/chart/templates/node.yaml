@@ -50,9 +50,8 @@ spec:
           args:
             - --csi-address=/csi/csi.sock
             - --kubelet-registration-path={{ $plugin }}/csi.sock
-          securityContext:
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
+          # SELinux denies other containers the socket of a privileged container, and the kubelet's directories.
+          securityContext: {privileged: true}
           resources: {{ toJson .Values.node.resources }}
           volumeMounts:
             - {name: socket, mountPath: /csi}
