@@ -31,10 +31,11 @@ func (d disk) describeHolder() string {
 			return fmt.Sprintf("process %s (%s), which has a mount or an open file on it; restart that process or its pod", filepath.Base(p), attribute(p+"/comm"))
 		}
 	}
-	return "the kernel or a hidden process; if this error repeats, reboot the node"
+	return "the kernel, or by a program that has opened it exclusively; if this error repeats, find that program with `fuser`, or reboot the node"
 }
 
-// usesDevice reports whether the process with a directory in /proc uses the device MAJOR:MINOR.
+// usesDevice reports whether the process with a directory in /proc uses the file system on the device MAJOR:MINOR.
+// Opening the device itself, as udev does, does not make it busy.
 func usesDevice(process, number string) bool {
 	for line := range strings.Lines(attribute(process + "/mountinfo")) {
 		if fields := strings.Fields(line); len(fields) > 2 && fields[2] == number {
@@ -44,13 +45,7 @@ func usesDevice(process, number string) bool {
 	files, _ := filepath.Glob(process + "/fd/*")
 	for _, file := range append(files, process+"/cwd") {
 		var s unix.Statx_t // the flag keeps an unreachable file server from blocking the call
-		if unix.Statx(unix.AT_FDCWD, file, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &s) != nil {
-			continue
-		}
-		if s.Mode&unix.S_IFMT == unix.S_IFBLK {
-			s.Dev_major, s.Dev_minor = s.Rdev_major, s.Rdev_minor
-		}
-		if fmt.Sprintf("%d:%d", s.Dev_major, s.Dev_minor) == number {
+		if unix.Statx(unix.AT_FDCWD, file, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &s) == nil && fmt.Sprintf("%d:%d", s.Dev_major, s.Dev_minor) == number {
 			return true
 		}
 	}
