@@ -27,9 +27,9 @@ type site struct {
 	nodeIDs    [2]string
 }
 
-// newSite starts Ashlar and the control plane at an address. See startControlPlane for controllers.
-func newSite(t *testing.T, address, controllers string) *site {
-	s := &site{Fixture: harness.StartFixture(t, "--portal", address+":3260"), address: address}
+// newSite starts the control plane at the address of a cluster's gateway. See startControlPlane for controllers.
+func newSite(cluster *harness.Fixture, address, controllers string) *site {
+	s := &site{Fixture: cluster, address: address}
 	s.startControlPlane(controllers)
 	s.Check(os.Symlink(*dist, s.path("dist")))
 	return s
@@ -39,14 +39,14 @@ func newSite(t *testing.T, address, controllers string) *site {
 func (s *site) installChart(flags string) {
 	ours := strings.NewReplacer("10.0.0.100", s.address, "10.0.1.0/24", s.address+"/24")
 	s.T.Log(s.sh(strings.TrimSpace(ours.Replace(s.example("ashlar pool create"))) + flags))
-	s.AwaitRedundancy()
 }
 
 // install returns a site without a kubelet, on which the test runs the chart's pods.
 func install(t *testing.T) *site {
-	s := newSite(t, "127.0.0.1", "")
+	s := newSite(harness.StartFixture(t, "--portal", "127.0.0.1:3260"), "127.0.0.1", "")
 	s.sh("umoci raw unpack --image dist/csi-image:latest image")
 	s.installChart("")
+	s.AwaitRedundancy()
 	s.controller = s.startPod("controller", "")
 	s.driver = spec.NewControllerClient(s.connect(s.controller))
 	for i, name := range []string{"node1", "node2"} {
