@@ -17,8 +17,10 @@ const (
 )
 
 // poll reports whether a condition becomes true within kernelTime.
-func poll(condition func() bool) bool {
-	for deadline := time.After(kernelTime); !condition(); {
+func poll(condition func() bool) bool { return pollFor(kernelTime, condition) }
+
+func pollFor(limit time.Duration, condition func() bool) bool {
+	for deadline := time.After(limit); !condition(); {
 		select {
 		case <-deadline:
 			return false

@@ -79,15 +79,14 @@ func mountNFS(ctx context.Context, h handle, published map[string]string, dir st
 	// The kubelet unstages a volume only if no other mount has its device number and root. All NFS mounts have
 	// the root "/", so each volume needs its own superblock.
 	options = slices.Concat(safeOptions, options, flags, []string{"nosharecache"})
-	for deadline := time.Now().Add(publishTime); ; time.Sleep(publishTime / 10) {
-		late := time.Now().After(deadline)
-		if err = mount(ctx, "nfs", source, dir, options); err == nil {
-			return nil
-		} else if late {
-			return fmt.Errorf("cannot mount %s from %s: %s; check the storage class's mountOptions, and that the chart's nfsClients include this node's address",
-				h, server, strings.ReplaceAll(err.Error(), published[keyPath], h.data())) // the path is a secret
-		}
+	if pollFor(publishTime, func() bool {
+		err = mount(ctx, "nfs", source, dir, options)
+		return err == nil
+	}) {
+		return nil
 	}
+	return fmt.Errorf("cannot mount %s from %s: %s; check the storage class's mountOptions, and that the chart's nfsClients include this node's address",
+		h, server, strings.ReplaceAll(err.Error(), published[keyPath], h.data())) // the path is a secret
 }
 
 // bind mounts a directory or device at target, unless it is mounted there.
