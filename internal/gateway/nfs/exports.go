@@ -212,6 +212,9 @@ const privilegedPorts = 1024
 // The path is empty if an NFS 4 client is refused before it has sent one.
 func (c *request) logRefusal(path string, st status) {
 	from := c.call.Conn.Remote
+	if c.exports.isSecret(path) {
+		path = "/SECRET/" + strings.Join(mountNames(path)[1:], "/")
+	}
 	for _, x := range c.exports.served() {
 		if st == errAccess && x.Rule(from.Addr()) != nil && x.lets(from) == nil {
 			c.s.refusals.Info("nfs: refused a mount from an unprivileged port (above 1023)", "client", from, "path", path,

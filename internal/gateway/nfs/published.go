@@ -66,7 +66,7 @@ func (t *exports) publish(list []*export) {
 
 // isSecret reports whether a clean mount path begins with the secret of a publication.
 func (t *exports) isSecret(path string) bool {
-	first, _, _ := strings.Cut(path[1:], "/")
+	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	p := t.top.children[first]
 	return p != nil && p.unlisted
 }
