@@ -22,7 +22,7 @@
 #                            current versions from conda-forge in ~/.cache/ashlar, or in ASHLAR_CACHE. Otherwise
 #                            it installs Debian's versions, which lack OpenTofu and DuckDB.
 #   scripts/deps.sh s3-peers  also MinIO and SeaweedFS for the stages bench-s3 and backup-peers. This needs micromamba.
-#   scripts/deps.sh kubernetes  also etcd, the Kubernetes control plane and Helm. This needs micromamba.
+#   scripts/deps.sh kubernetes  also etcd, the Kubernetes control plane, the kubelet and Helm. This needs micromamba.
 set -euo pipefail
 
 # conda NAME PACKAGE... installs conda-forge packages in the directory NAME of the cache. It fails without micromamba.
@@ -114,8 +114,8 @@ s3-peers)
 		echo "deps: cannot install MinIO and SeaweedFS from conda-forge. Install micromamba, or put minio and weed in PATH" >&2
 	;;
 kubernetes)
-	conda kubernetes etcd kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm ||
-		echo "deps: cannot install Kubernetes from conda-forge. Install micromamba, or put etcd, kube-apiserver, kube-controller-manager, kubectl and helm in PATH" >&2
+	conda kubernetes etcd kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm ||
+		echo "deps: cannot install Kubernetes from conda-forge. Install micromamba, or put etcd, kube-apiserver, kube-controller-manager, kube-scheduler, kubelet, kubectl and helm in PATH" >&2
 	command -v umoci >/dev/null || need+=(umoci)
 	[ -d /usr/share/ca-certificates/mozilla ] || need+=(ca-certificates)
 	;;

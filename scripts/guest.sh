@@ -9,7 +9,7 @@
 #   root    an ext4 image that guests only read, any number of them at once
 #
 # With the argument "newer" it is a client of NFS from Debian 13, whose kernel has NFS over TLS,
-# with the suite nfstest.
+# with the suite nfstest. With the argument "kubernetes" it has what a kubelet needs.
 #
 # ASHLAR_CACHE is where it is kept, otherwise ~/.cache/ashlar.
 set -euo pipefail
@@ -34,9 +34,13 @@ modules=("${first[@]}" virtio_net virtio_console virtio_rng configfs
 	rpcsec_gss_krb5 cts cbc ecb
 	dm_crypt xts aesni_intel algif_skcipher raid1 btrfs)
 
-release=bookworm newer=${1:-}
-if [ "$newer" ]; then
-	release=trixie
+release=bookworm variant=${1:-} newer=
+if [ "$variant" = kubernetes ]; then
+	packages=(linux-image-amd64 busybox-static bash coreutils util-linux mount procps kmod udev iproute2 systemd grep sed
+		open-iscsi netbase containerd containernetworking-plugins iptables)
+	modules+=(bridge veth nft_compat nft_chain_nat xt_nat xt_tcpudp xt_MASQUERADE)
+elif [ "$variant" = newer ]; then
+	release=trixie newer=yes
 	packages=(linux-image-amd64 busybox-static bash coreutils util-linux mount kmod udev iproute2
 		nfs-common netbase ktls-utils krb5-kdc krb5-admin-server rpcbind nfstest python3 tcpdump)
 	unneeded=${unneeded/python3|libpython3|/}
@@ -44,7 +48,7 @@ if [ "$newer" ]; then
 fi
 
 cache=${ASHLAR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/ashlar}
-dir=$cache/guest-$newer$(cat scripts/guest.sh test/integration/guests/machine/* | sha256sum | cut -c1-16)
+dir=$cache/guest-$variant$(cat scripts/guest.sh test/integration/guests/machine/* | sha256sum | cut -c1-16)
 mkdir -p "$cache"
 exec 9>"$cache/guest.lock"
 flock 9
@@ -124,7 +128,7 @@ printf '%s::%s:/bin/bash\n' root:x:0:0 /root _rpc:x:100:65534 / postgres:x:101:6
 touch "$root"/var/lib/nfs/{etab,rmtab}
 ln -s ../run "$root/var/run"
 ln -s tcc "$root/usr/bin/cc" # gcc takes an emulated processor seconds for a file
-[ "$newer" ] || ln -sr "$root"/usr/lib/postgresql/*/bin/* "$root/usr/bin/"
+[ "$variant" ] || ln -sr "$root"/usr/lib/postgresql/*/bin/* "$root/usr/bin/"
 # A rule of udev that names a group which is not there is left out.
 sed -n 's/.*GROUP="\([a-z]*\)".*/\1/p' "$root"/lib/udev/rules.d/*.rules | sort -u | grep -vx root |
 	awk 'BEGIN {print "root:x:0:"} {print $1 ":x:" NR ":"}' >"$root/etc/group"

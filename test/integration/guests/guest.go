@@ -35,7 +35,9 @@ type Options struct {
 	Units string
 	// Newer has it be of the next release of Debian, and nothing but a client of NFS. Only long tests have such.
 	Newer bool
-	// Drives are files that become writable drives, from /dev/vdc on. They need Units. The serial
+	// Kubernetes gives it containerd and the network programs that a kubelet needs, and few others.
+	Kubernetes bool
+	// Drives are files that become writable drives, from /dev/vdc on, or from /dev/vdb without Units. The serial
 	// number of the first one is drive-vdc.
 	Drives []string
 }
@@ -71,8 +73,8 @@ type machine struct {
 // machines counts the guests of this process: each has an address.
 var machines atomic.Int32
 
-// image builds the machine, unless that was done before, and returns where it is.
-func image(newer bool) (string, error) {
+// Image builds the machine, unless that was done before, and returns where it is.
+func Image(o Options) (string, error) {
 	dir, err := os.Getwd()
 	for ; err == nil && dir != "/"; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
@@ -80,8 +82,10 @@ func image(newer bool) (string, error) {
 		}
 	}
 	c := exec.Command(filepath.Join(dir, "scripts/guest.sh"))
-	if newer {
+	if o.Newer {
 		c.Args = append(c.Args, "newer")
+	} else if o.Kubernetes {
+		c.Args = append(c.Args, "kubernetes")
 	}
 	c.Stderr = os.Stderr
 	out, err := c.Output()
@@ -91,7 +95,7 @@ func image(newer bool) (string, error) {
 // Boot starts a machine and waits until it is ready. It ends with the test.
 func Boot(t testing.TB, name string, o Options) *Guest {
 	t.Helper()
-	img, err := image(o.Newer)
+	img, err := Image(o)
 	if err != nil {
 		t.Fatalf("building the machine: %v", err)
 	}

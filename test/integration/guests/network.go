@@ -49,9 +49,9 @@ func runIsolated(m *testing.M) (status int, err error) {
 		return 0, err
 	}
 	// Building an image downloads packages, which is impossible in the new namespace.
-	_, err = image(false)
+	_, err = Image(Options{})
 	if err == nil && long {
-		_, err = image(true)
+		_, err = Image(Options{Newer: true})
 	}
 	if err != nil {
 		return 0, fmt.Errorf("cannot build the guest image: %w", err)

@@ -72,7 +72,7 @@ func (s *site) startPod(component, node string) *pod {
 	}
 	for _, c := range p.Containers {
 		switch c.Name {
-		case "attacher", "registrar": // The tools module does not build these.
+		case "attacher", "registrar": // They need a kubelet.
 		case "driver":
 			s.keepRunning(p, c, "/usr/bin/ashlar")
 		default:
