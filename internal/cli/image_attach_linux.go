@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -60,7 +61,8 @@ func newImageAttachCmd(g *global) *cobra.Command {
 		Use: "attach IMAGE", Short: "serve an image to this host's virtual machines",
 		Long: `Starts an NBD server for an image or snapshot on a Unix socket, unless it is
 already running. Different options replace a server that has no clients. The
-attachment lasts until you detach it, delete the image or reboot.
+attachment lasts until you detach it, delete the image or reboot. During the
+first 15 minutes after a boot, the command waits for an unreachable cluster.
 
 A process owns the image from its first write until it disconnects, or until its
 host or server fails. Meanwhile, another process that writes gets I/O errors
@@ -81,6 +83,9 @@ systemd it is a background process: run "ashlar image reattach" after a crash.
 			o.Image, o.Cluster = a[0], g.cluster
 			if o.UID, err = socketOwner(owner); err != nil {
 				return err
+			}
+			o.OnBootWait = func(left time.Duration) {
+				fmt.Fprintf(g.Err, "the cluster does not respond yet; this host has just booted, so the command waits up to %v\n", left.Round(time.Second))
 			}
 			attached, err := h.Attach(c.Context(), o)
 			if err != nil {

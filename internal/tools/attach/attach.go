@@ -56,7 +56,7 @@ func (h *Host) Attach(ctx context.Context, o Options) (*Attachment, error) {
 		return nil, err
 	}
 	defer lock.Close()
-	if err := want.identify(ctx); err != nil {
+	if err := want.identify(ctx, h.bootWaitLeft()); err != nil {
 		return nil, err
 	}
 	have, err := s.spec()

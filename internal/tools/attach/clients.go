@@ -15,8 +15,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-// exitCheckEvery is how often a server checks whether its disconnected clients still run.
-const exitCheckEvery = 200 * time.Millisecond
+const (
+	// exitCheckEvery is how often a server checks whether its disconnected clients still use their disks.
+	exitCheckEvery = 200 * time.Millisecond
+	// reconnectWait is how long after a server's start a client may still pause between two attempts to
+	// connect. QEMU pauses for up to 16 seconds.
+	reconnectWait = 18 * time.Second
+	// reopenWait is how long a client may take from closing a broken connection to opening the next one.
+	reopenWait = time.Second
+)
 
 // clientRecord is the stored state of a client.
 type clientRecord struct {
@@ -42,13 +49,14 @@ func (s slot) clients() (records []clientRecord, err error) {
 }
 
 // clientTable gives each client process its own nbdimage.Disk. NBD cannot tell a reconnection from a new
-// client, so the table remembers a process until it has disconnected cleanly or exited.
+// client, so the table remembers a process until it has disconnected cleanly, closed the disk or exited.
 //
 // Lock order: mu, then the lock of a Disk, then storing.
 type clientTable struct {
-	slot  slot
-	image nbdimage.Identity
-	log   *slog.Logger
+	slot   slot
+	socket string
+	image  nbdimage.Identity
+	log    *slog.Logger
 
 	mu      sync.Mutex
 	members map[process]*member
@@ -61,20 +69,21 @@ type clientTable struct {
 type member struct {
 	initial     clientRecord
 	connections int
+	awaited     time.Time      // until then, it may reconnect although it holds no socket
 	disk        *nbdimage.Disk // nil until it has been opened
 	client      *nbd.Client
 }
 
 // loadClients continues with the clients of the previous server. An idle QEMU reconnects only for its
 // next request, so their disks are opened at once.
-func loadClients(ctx context.Context, s slot, image nbdimage.Identity, log *slog.Logger) (*clientTable, error) {
+func loadClients(ctx context.Context, s slot, socket string, image nbdimage.Identity, log *slog.Logger) (*clientTable, error) {
 	records, err := s.clients()
 	if err != nil {
 		return nil, err
 	}
-	t := &clientTable{slot: s, image: image, log: log, members: map[process]*member{}, records: records}
+	t := &clientTable{slot: s, socket: socket, image: image, log: log, members: map[process]*member{}, records: records}
 	for _, r := range records {
-		m := &member{initial: r}
+		m := &member{initial: r, awaited: time.Now().Add(reconnectWait)}
 		if t.members[r.process] = m; !r.alive() {
 			t.forget(m)
 		} else if err := t.open(ctx, m); err != nil {
@@ -112,6 +121,7 @@ func (t *clientTable) join(ctx context.Context, c net.Conn) (*nbd.Client, func(g
 	return m.client, func(goodbye bool) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
+		m.awaited = time.Now().Add(reconnectWait)
 		if m.connections--; m.connections == 0 && (goodbye || !p.alive()) {
 			t.forget(m)
 		}
@@ -160,12 +170,30 @@ func (t *clientTable) forget(m *member) {
 	}
 }
 
-// forgetExited runs until ctx ends.
-func (t *clientTable) forgetExited(ctx context.Context) {
+// hasClosedDisk reports whether a reader without connections has dropped its socket. QEMU does not reconnect
+// only to say goodbye. A client that has written or is fenced keeps its ticket. t.mu must be held.
+func (t *clientTable) hasClosedDisk(m *member) bool {
+	t.storing.Lock()
+	reading := slices.ContainsFunc(t.records, func(r clientRecord) bool {
+		return r.process == m.initial.process && !r.Fenced && !r.Ticket.Used
+	})
+	t.storing.Unlock()
+	if !reading {
+		return false
+	}
+	now := time.Now()
+	if next := now.Add(reopenWait); next.After(m.awaited) && m.initial.mayHoldSocket(t.socket) {
+		m.awaited = next
+	}
+	return now.After(m.awaited)
+}
+
+// forgetDeparted runs until ctx ends.
+func (t *clientTable) forgetDeparted(ctx context.Context) {
 	for clock.Sleep(ctx, clock.Real, exitCheckEvery) {
 		t.mu.Lock()
 		for p, m := range t.members {
-			if m.connections == 0 && !p.alive() {
+			if m.connections == 0 && (!p.alive() || t.hasClosedDisk(m)) {
 				t.forget(m)
 			}
 		}

@@ -8,8 +8,11 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // process identifies a process, even after its PID has been reused.
@@ -62,6 +65,34 @@ func (p process) alive() bool {
 		return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ESRCH)
 	}
 	return now == p
+}
+
+// mayHoldSocket is false only if the process certainly has no connection to a Unix socket. A connection
+// counts until the process closes it, even if its server has exited.
+func (p process) mayHoldSocket(path string) bool {
+	pidfd, err := unix.PidfdOpen(p.PID, 0)
+	if err != nil {
+		return true
+	}
+	defer unix.Close(pidfd)
+	dir := fmt.Sprintf("/proc/%d/fd/", p.PID)
+	files, err := os.ReadDir(dir)
+	return err != nil || slices.ContainsFunc(files, func(f fs.DirEntry) bool {
+		target, err := os.Readlink(dir + f.Name())
+		if err != nil || !strings.HasPrefix(target, "socket:") {
+			return err != nil && !errors.Is(err, fs.ErrNotExist)
+		}
+		number, _ := strconv.Atoi(f.Name()) // the directory has only numbers
+		// Nothing in /proc names the peer of a socket, so this takes a copy of the descriptor.
+		fd, err := unix.PidfdGetfd(pidfd, number, 0)
+		if err != nil {
+			return !errors.Is(err, unix.EBADF)
+		}
+		defer unix.Close(fd)
+		peer, _ := unix.Getpeername(fd) // a socket without a peer is no connection
+		address, ok := peer.(*unix.SockaddrUnix)
+		return ok && address.Name == path
+	})
 }
 
 // peerPID returns the process at the other end of a Unix socket.

@@ -1,7 +1,9 @@
 package attach
 
 import (
+	"net"
 	"os"
+	"path/filepath"
 	"testing"
 )
 
@@ -14,6 +16,29 @@ func TestAReusedPIDIsAnotherProcess(t *testing.T) {
 		if earlier.alive() {
 			t.Errorf("%+v is alive", earlier)
 		}
+	}
+}
+
+func TestAProcessHoldsABrokenConnectionUntilItClosesIt(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	p, _, err := findProcess(os.Getpid())
+	must(err)
+	path := filepath.Join(t.TempDir(), "s")
+	server, err := net.Listen("unix", path)
+	must(err)
+	c, err := net.Dial("unix", path)
+	must(err)
+	must(server.Close())
+	if !p.mayHoldSocket(path) {
+		t.Error("the connection has ended with its server")
+	}
+	if err := c.Close(); err != nil || p.mayHoldSocket(path) {
+		t.Errorf("the closed connection still counts: %v", err)
 	}
 }
 

@@ -61,7 +61,7 @@ func (s slot) serve(ctx context.Context, have *spec, log *slog.Logger) error {
 		defer cancel()
 		_ = c.Close(ctx) // otherwise the session expires
 	}()
-	clients, err := loadClients(ctx, s, nbdimage.Identity{Client: c, Name: have.Image, Pool: have.Pool, UUID: have.UUID}, log)
+	clients, err := loadClients(ctx, s, have.Socket, nbdimage.Identity{Client: c, Name: have.Image, Pool: have.Pool, UUID: have.UUID}, log)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (s slot) serve(ctx context.Context, have *spec, log *slog.Logger) error {
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	go clients.forgetExited(ctx)
+	go clients.forgetDeparted(ctx)
 	go func() {
 		for clock.Sleep(ctx, clock.Real, deletedCheckEvery) {
 			if s.removeIfDeleted(ctx, clients) {

@@ -26,16 +26,6 @@ const (
 	greetingSize = 18
 )
 
-// unitProperties configure the transient systemd unit of a server.
-var unitProperties = []string{
-	"Restart=on-failure", "RestartSec=500ms", "StartLimitIntervalSec=0", "TimeoutStopSec=" + stopTimeout.String(),
-	// At shutdown the guests stop first, then this server, and then the node and the network.
-	"Before=libvirt-guests.service pve-guests.service pve-ha-lrm.service", "After=network.target ashlar.service",
-	"OOMScoreAdjust=-900", "NoNewPrivileges=yes",
-}
-
-func (s slot) unit() string { return "ashlar-attach-" + s.name() + ".service" }
-
 // restart stops any running server, starts a new one, and waits until it is ready.
 func (s slot) restart(ctx context.Context, want *spec) error {
 	program, err := os.Executable()
@@ -50,19 +40,6 @@ func (s slot) restart(ctx context.Context, want *spec) error {
 		return err
 	}
 	return s.startProcess(ctx, want, command)
-}
-
-func (s slot) restartUnit(ctx context.Context, want *spec, command []string) error {
-	if run(ctx, "systemctl", "restart", s.unit()) != nil { // a transient unit exists only until it stops
-		args := []string{"--quiet", "--collect", "--unit=" + s.unit(), "--description=Ashlar image " + want.Image}
-		for _, p := range unitProperties {
-			args = append(args, "--property="+p)
-		}
-		if err := run(ctx, "systemd-run", append(args, command...)...); err != nil {
-			return err
-		}
-	}
-	return s.awaitReady(ctx, want)
 }
 
 func (s slot) startProcess(ctx context.Context, want *spec, command []string) error {
@@ -121,9 +98,7 @@ func (s slot) greets(ctx context.Context, socket string) bool {
 // stop returns when no server runs.
 func (s slot) stop(ctx context.Context) error {
 	if s.systemd {
-		const notLoaded = 5 // an exit status of systemctl
-		var exit *exec.ExitError
-		if err := run(ctx, "systemctl", "stop", s.unit()); err != nil && (!errors.As(err, &exit) || exit.ExitCode() != notLoaded) {
+		if err := s.stopUnit(ctx); err != nil {
 			return err
 		}
 	}
@@ -140,15 +115,4 @@ func (s slot) stop(ctx context.Context) error {
 		}
 	}
 	return errors.New("the NBD server does not exit, although it was killed")
-}
-
-func run(ctx context.Context, program string, args ...string) error {
-	path, err := exec.LookPath(program)
-	if err != nil { // hypervisors call their hooks with an almost empty environment
-		path = "/usr/bin/" + program
-	}
-	if output, err := exec.CommandContext(ctx, path, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s failed: %w: %s", program, err, bytes.TrimSpace(output))
-	}
-	return nil
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
@@ -24,6 +26,10 @@ const (
 	socketPathMax = 107
 	// clusterTimeout bounds a few requests, including a leader election.
 	clusterTimeout = 15 * time.Second
+	// bootWait is the time after a boot during which Attach waits for the cluster. A hypervisor starts its
+	// guests only once, and after a power cut it can be faster than the nodes. One deadline for all guests
+	// keeps a missing cluster from blocking the hypervisor again for each of them.
+	bootWait = 15 * time.Minute
 	// gatewayPrefix begins the client name of an iSCSI gateway.
 	gatewayPrefix = "gateway "
 )
@@ -39,6 +45,8 @@ type Options struct {
 	WriteThrough bool `json:"write_through,omitempty"`
 	// Unused makes Attach fail with ashlar.Busy if the image has an owner.
 	Unused bool `json:"-"`
+	// OnBootWait is called with the remaining time if Attach waits longer than usual after a boot.
+	OnBootWait func(time.Duration) `json:"-"`
 }
 
 // spec is all that a server needs to start. It does not depend on the environment or working directory.
@@ -88,10 +96,23 @@ func (s *spec) dial(ctx context.Context) (*client.Client, error) {
 	return client.DialConfig(ctx, client.Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, File: c.File})
 }
 
+// bootWaitLeft returns the rest of bootWait. A hypervisor starts no guests from a private directory at boot.
+func (h *Host) bootWaitLeft() time.Duration {
+	var uptime unix.Timespec
+	if h.dir != DefaultDir || unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime) != nil {
+		return 0
+	}
+	return max(0, bootWait-time.Duration(uptime.Nano()))
+}
+
 // identify looks the image up, and checks that the cluster and the image's owner support handovers.
-func (s *spec) identify(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
+// It waits for the cluster for clusterTimeout plus extra.
+func (s *spec) identify(ctx context.Context, extra time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout+extra)
 	defer cancel()
+	if extra > 0 && s.OnBootWait != nil {
+		defer time.AfterFunc(clusterTimeout, func() { s.OnBootWait(extra) }).Stop()
+	}
 	c, err := s.dial(ctx)
 	if err != nil {
 		return err
