@@ -35,7 +35,9 @@ func (c *Client) cloneImageFile(ctx context.Context, pool string, from ashlar.In
 		return nil, err
 	}
 	var e wire.Entry
-	if err := c.do(ctx, &wire.Clone{Source: from, Parent: v.Root, Name: name}, &e); err != nil {
+	if err := c.do(ctx, &wire.Clone{Source: from, Parent: v.Root, Name: name}, &e); errors.Is(err, ashlar.TooManyLinks) {
+		return nil, cmderr.Hintf(err, "deleted clones count while they are in the trash: see `ashlar trash list --images`, and remove those that you no longer need with `ashlar trash empty --image`")
+	} else if err != nil {
 		return nil, err
 	}
 	return &e.Attr, nil

@@ -219,11 +219,16 @@ func runImageRollback(ctx context.Context, g *global, cl *client.Client, name st
 }
 
 func newImageCloneCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var template bool
+	c := &cobra.Command{
 		Use: "clone IMAGE[@SNAPSHOT] NEW", Short: "create a copy-on-write clone of an image or snapshot",
 		Long: `Creates the image NEW as a writable clone of a snapshot, or of the current
 contents of an image. NEW must be in the same pool. Cloning copies no data. You
 can delete the snapshot afterwards.
+
+One source can have about 1,000 clones, including those in the trash. For more,
+clone an image with --template. The command then keeps a snapshot of the image,
+whose name begins with "clones.", and replaces that snapshot when necessary.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image clone debian@installed web1
@@ -231,7 +236,11 @@ can delete the snapshot afterwards.
 		Args: args(2, 2), ValidArgsFunction: g.completeImages,
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.images(c.Context(), func(cl *client.Client) error {
-				i, err := cl.CloneImage(c.Context(), a[0], a[1])
+				clone := cl.CloneImage
+				if template {
+					clone = cl.CloneTemplate
+				}
+				i, err := clone(c.Context(), a[0], a[1])
 				if err != nil {
 					return err
 				}
@@ -243,6 +252,8 @@ can delete the snapshot afterwards.
 			})
 		},
 	}
+	c.Flags().BoolVar(&template, "template", false, "clone through a snapshot of IMAGE, which allows many more clones")
+	return c
 }
 
 func newImageFlattenCmd(g *global) *cobra.Command {

@@ -273,6 +273,7 @@ func exportRaw(ctx context.Context, g *global, cl *client.Client, name string, o
 func newImageImportCmd(g *global) *cobra.Command {
 	var format, compression string
 	var block uint32
+	var length string
 	c := &cobra.Command{
 		Use: "import FILE IMAGE", Short: "create an image from a file",
 		Long: `Creates an image from a file, a block device, or standard input (-). Large
@@ -295,6 +296,7 @@ imports the bytes unchanged.
 Decompression, conversion and pipes need temporary space for the disk's data in
 the directory that contains FILE. If FILE is a pipe, a device or in a read-only
 directory, the command uses $TMPDIR instead, or /var/tmp if TMPDIR is not set.
+A raw disk from standard input needs no temporary space if you give its --size.
 
 To resume an interrupted import, repeat the command. For a pipe, a device that
 is not raw, or a read-only directory, delete IMAGE.incoming and start over. A
@@ -312,11 +314,18 @@ be open for writing. You can also resume an incremental import.
   ashlar image import tuesday.diff copy/disk1 --format diff`,
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
+			if length != "" {
+				if a[0] != pipe || format != "raw" || compression != "" {
+					return usagef("--size works only for standard input (-) with --format raw, and without --compression")
+				}
+				return runStreamImport(c.Context(), g, block, length, a[1])
+			}
 			return runImageImport(c.Context(), g, format, compression, block, a[0], a[1])
 		},
 	}
 	c.Flags().StringVar(&format, "format", "auto", "format of FILE: auto (from its name), raw, diff, or a disk format such as qcow2, which FILE is checked against")
 	c.Flags().StringVar(&compression, "compression", "", "compression of FILE: gzip, xz, zstd or bzip2 (default: from its name)")
+	c.Flags().StringVar(&length, "size", "", "exact size of a raw disk on standard input")
 	c.Flags().Uint32Var(&block, "block-size", 512, "logical block size in bytes: 512 or 4096")
 	return c
 }
@@ -411,10 +420,7 @@ func copyIn(ctx context.Context, g *global, cl *client.Client, block uint32, fil
 	_, broken := os.Stat(state)
 	_, err = cl.CreateImage(ctx, name+client.ImageIncoming, client.CreateImage{Size: n, BlockSize: block})
 	if err != nil && (broken != nil || !errors.Is(err, ashlar.Exist)) {
-		if errors.Is(err, ashlar.Exist) {
-			err = hintf(err, "an earlier import was interrupted and cannot be resumed: run `ashlar image delete %s`, then import again", name+client.ImageIncoming)
-		}
-		return nil, err
+		return nil, explainLeftoverImport(err, name)
 	}
 	img, err := cl.OpenIncoming(ctx, name+client.ImageIncoming, broken == nil)
 	if err != nil {
@@ -428,4 +434,12 @@ func copyIn(ctx context.Context, g *global, cl *client.Client, block uint32, fil
 		return nil, errors.Join(err, in.Close(ctx))
 	}
 	return in, nil
+}
+
+// explainLeftoverImport adds the next step to an error from the creation of an import's image.
+func explainLeftoverImport(err error, name string) error {
+	if errors.Is(err, ashlar.Exist) {
+		return hintf(err, "an earlier import was interrupted and cannot be resumed: run `ashlar image delete %s`, then import again", name+client.ImageIncoming)
+	}
+	return err
 }

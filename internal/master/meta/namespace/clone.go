@@ -195,7 +195,7 @@ func (o *op) mayFreeze(id ashlar.LayerID) error {
 			return err
 		}
 		if n == StackMax {
-			return o.reject(ashlar.TooManyLinks, "the file has too many snapshots or clones, or too many deleted snapshots are still being merged")
+			return o.reject(ashlar.TooManyLinks, "the file has too many snapshots or clones, including those in the trash, or too many deleted snapshots are still being merged")
 		}
 		id = l.Parent
 	}
