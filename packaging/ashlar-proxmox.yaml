@@ -12,9 +12,11 @@ homepage: https://github.com/ashlarfs/ashlar
 license: Apache-2.0
 section: admin
 priority: optional
-depends: ["ashlar (>= ${VERSION})", libjson-perl, "libpve-storage-perl (>= 8)"]
+depends: ["ashlar (>= ${VERSION})", libjson-perl, libnbd-bin, "libpve-storage-perl (>= 8)"]
 contents:
   - {src: proxmox/AshlarPlugin.pm, dst: /usr/share/perl5/PVE/Storage/Custom/AshlarPlugin.pm, file_info: {mode: 0644}}
+  - {src: proxmox/mount-generator, dst: /usr/lib/systemd/system-generators/ashlar-proxmox, file_info: {mode: 0755}}
+  - {src: proxmox/mount.service, dst: /usr/lib/systemd/system/ashlar-proxmox-mount@.service, file_info: {mode: 0644}}
   - {dst: /usr/share/doc/ashlar-proxmox, type: dir, file_info: {mode: 0755}}
   - {src: LICENSE, dst: /usr/share/doc/ashlar-proxmox/copyright, file_info: {mode: 0644}}
 deb:

@@ -14,6 +14,7 @@ use JSON qw(decode_json);
 use List::Util qw(any first min);
 use POSIX qw(ceil);
 
+use PVE::RPCEnvironment ();
 use PVE::Tools ();
 
 use parent 'PVE::Storage::Plugin';
@@ -27,6 +28,9 @@ my $NEWEST_API = 15;
 my $COMMAND_TIMEOUT = 50; # Proxmox VE aborts an operation that holds a storage's lock for 60 s.
 my $STATUS_TIMEOUT = 5; # pvestatd asks all storages in turn, every 10 s.
 my $RECONNECT_DELAY = 600;
+my $CLUSTER_WAIT = 900; # After a power cut, Proxmox VE starts each guest only once.
+
+my $UNAVAILABLE = 4; # an exit status of ashlar
 
 my $NAME = qr/[A-Za-z0-9][A-Za-z0-9._-]*/;
 my $DISK = qr/(vm|base)-([1-9][0-9]*)-$NAME/;
@@ -70,19 +74,15 @@ my sub socket_path ($storeid, $image) {
     return "$SOCKET_DIR/" . substr($hash, 0, 32) . '.sock';
 }
 
-# Runs ashlar and returns its decoded output, or an empty hash if it prints nothing.
-# It returns undef for an error of the kind in the option "tolerate", and dies on other errors.
-my sub ashlar ($storeid, $arguments, %options) {
-    my $key = "$KEY_DIR/" . checked('the ID', $storeid, $NAME) . '.toml';
-    die "cannot find the key of storage '$storeid': run `ashlar key create NAME --provision"
-        . " --images POOL` on an Ashlar node, and copy the file to $key\n"
-        if !-f $key;
-
+# Runs ashlar once. Returns its decoded output, or undef and a report with the error and its kind.
+my sub try_ashlar ($key, $arguments, %options) {
     my ($output, @errors) = ('');
     my $succeeded = eval {
         PVE::Tools::run_command(
             ['ashlar', '--cluster', $key, '--json', @$arguments],
-            timeout => $options{timeout} || $COMMAND_TIMEOUT,
+            $options{input}
+                ? (input => '<&' . fileno($options{input}))
+                : (timeout => $options{timeout} || $COMMAND_TIMEOUT),
             outfunc => sub ($line, @) { $output .= $line },
             errfunc => sub ($line, @) { push @errors, $line },
         );
@@ -90,17 +90,39 @@ my sub ashlar ($storeid, $arguments, %options) {
     };
     return decode_json($output || '{}') if $succeeded;
 
-    my $cause = join('; ', @errors, $@ =~ s/\s+\z//r);
+    my $failure = $@ =~ s/\s+\z//r;
     my $report = eval { decode_json($errors[-1] // '') };
-    if (ref($report) eq 'HASH') {
-        return undef if $report->{kind} eq ($options{tolerate} // '');
-        $cause = join('; ', grep { length } $report->@{qw(error next)});
+    return (undef, $report) if ref($report) eq 'HASH';
+    my $exit = $failure =~ /got timeout/ ? $UNAVAILABLE : 1;
+    return (undef, { error => join('; ', @errors, $failure), kind => 'error', exit => $exit });
+}
+
+# Runs ashlar and returns its decoded output, or an empty hash if it prints nothing. It dies on errors.
+# The options are:
+#   tolerate  a kind of error for which it returns undef
+#   timeout   in seconds
+#   input     a file handle for standard input; the command then has no timeout
+#   wait      in a task, repeat the command while the cluster is unavailable
+my sub ashlar ($storeid, $arguments, %options) {
+    my $key = "$KEY_DIR/" . checked('the ID', $storeid, $NAME) . '.toml';
+    die "cannot find the key of storage '$storeid': run `ashlar key create NAME --provision"
+        . " --images POOL` on an Ashlar node, and copy the file to $key\n"
+        if !-f $key;
+
+    my $deadline = $options{wait} && PVE::RPCEnvironment->is_worker() ? time() + $CLUSTER_WAIT : 0;
+    my ($result, $report) = try_ashlar($key, $arguments, %options);
+    while ($report && $report->{exit} == $UNAVAILABLE && time() < $deadline) {
+        say STDERR "storage '$storeid': waiting for the Ashlar cluster: $report->{error}";
+        sleep(1);
+        ($result, $report) = try_ashlar($key, $arguments, %options);
     }
+    return $result if !$report || $report->{kind} eq ($options{tolerate} // '');
+    my $cause = join('; ', grep { length } $report->@{qw(error next)});
     die "storage '$storeid': `ashlar @$arguments` failed: $cause\n";
 }
 
-my sub images ($storeid, $scfg, $timeout = undef) {
-    return ashlar($storeid, ['image', 'list', pool($scfg)], timeout => $timeout)->@*;
+my sub images ($storeid, $scfg, %options) {
+    return ashlar($storeid, ['image', 'list', pool($scfg)], %options)->@*;
 }
 
 my sub byte_count ($value) { return int(checked('a size', $value, qr/[0-9]+/)) }
@@ -191,8 +213,10 @@ sub list_images ($class, $storeid, $scfg, $vmid = undef, $volids = undef, @) {
 }
 
 # The used space is reported as 0, because counting it can outlast the caller's timeout.
+# The start of a guest asks for some sizes before it activates the disks.
 sub volume_size_info ($class, $scfg, $storeid, $volname, $timeout = undef, @) {
-    my $image = first { $_->{name} eq $volname } images($storeid, $scfg, $timeout);
+    my @images = images($storeid, $scfg, timeout => $timeout, wait => !$timeout);
+    my $image = first { $_->{name} eq $volname } @images;
     die "cannot find disk '$storeid:$volname': see `pvesm list $storeid`\n" if !$image;
     my $size = byte_count($image->{size});
     return wantarray ? ($size, 'raw', 0, undef) : $size;
@@ -234,8 +258,20 @@ sub create_base ($class, $storeid, $scfg, $volname, @) {
 
 sub clone_image ($class, $scfg, $storeid, $volname, $vmid, $snapshot = undef, @) {
     my $name = new_disk_name($class, $storeid, $scfg, $vmid);
-    ashlar($storeid, ['image', 'clone', image($scfg, $volname, $snapshot), image($scfg, $name)]);
+    my @clone = ('image', 'clone', image($scfg, $volname, $snapshot), image($scfg, $name));
+    ashlar($storeid, [@clone, length($snapshot) ? () : '--template']);
     return $name;
+}
+
+# Returns the IDs of the VMs that use a socket, and undef for any other process. A VM can use a disk
+# that is named after another VM.
+my sub users ($storeid, $socket) {
+    my @attachments = grep { $_->{socket} eq $socket } ashlar($storeid, ['image', 'attachments'])->@*;
+    return map {
+        my $line = '';
+        if (open(my $file, '<', "/proc/$_->{pid}/cmdline")) { $line = join('', <$file>) }
+        $line =~ m{\0-pidfile\0[^\0]*/([0-9]+)\.pid\0} ? "$1" : undef;
+    } map { $_->{clients}->@* } @attachments;
 }
 
 # Returns the name of a guest's block node for a socket, if that node waits for a restarted server.
@@ -257,19 +293,26 @@ sub volume_resize ($class, $scfg, $storeid, $volname, $bytes, $running = 0, $sna
     }
 
     require PVE::QemuServer::Monitor;
-    my (undef, undef, $vmid) = $class->parse_volname($volname);
-    my $node = reconnecting_node($vmid, socket_path($storeid, $image))
-        // die "cannot resize '$storeid:$volname' while VM $vmid runs, unless it uses the disk"
-        . " with machine version 10.0 or later: shut the VM down first\n";
+    my $socket = socket_path($storeid, $image);
+    my %nodes;
+    for my $vmid (users($storeid, $socket)) {
+        die "cannot resize '$storeid:$volname' while another task uses it: wait for that task\n"
+            if !$vmid;
+        $nodes{$vmid} = reconnecting_node($vmid, $socket)
+            // die "cannot resize '$storeid:$volname' while VM $vmid runs, unless it uses the disk"
+            . " with machine version 10.0 or later: shut the VM down first\n";
+    }
+    die "cannot resize '$storeid:$volname': the running VM does not use it yet: shut the VM down first\n"
+        if !%nodes;
     ashlar($storeid, $resize);
     # Proxmox VE sends block_resize next. QEMU learns the size of an NBD disk only when it
     # connects, and it reconnects only for a request.
     attachment('reattach', $storeid, $image);
     PVE::QemuServer::Monitor::mon_cmd(
-        $vmid, 'human-monitor-command',
-        'command-line' => qq(qemu-io $node "read -q 0 512"),
+        $_, 'human-monitor-command',
+        'command-line' => qq(qemu-io $nodes{$_} "read -q 0 512"),
         timeout => $COMMAND_TIMEOUT,
-    );
+    ) for keys %nodes;
     return undef;
 }
 
@@ -303,12 +346,60 @@ sub volume_snapshot_delete ($class, $scfg, $storeid, $volname, $snapshot, @) {
     return undef;
 }
 
+# Offline migration between storages. A raw+size stream is the size, followed by all bytes of the disk.
+
+sub volume_import_formats ($class, $scfg, $storeid, $volname, $snapshot = undef, $base = undef, $with_snapshots = 0, @) {
+    return $with_snapshots || defined($base) ? () : ('raw+size');
+}
+
+sub volume_export_formats ($class, @arguments) { return $class->volume_import_formats(@arguments) }
+
+my sub check_stream ($verb, $volid, $format, $base, $with_snapshots) {
+    die "cannot $verb '$volid': use the format raw+size, without snapshots\n"
+        if $format ne 'raw+size' || defined($base) || $with_snapshots;
+    return;
+}
+
+sub volume_export ($class, $scfg, $storeid, $stream, $volname, $format, $snapshot = undef, $base = undef, $with_snapshots = 0, @) {
+    check_stream('export', "$storeid:$volname", $format, $base, $with_snapshots);
+    my $source = { size => scalar($class->volume_size_info($scfg, $storeid, $volname)) };
+    if (length($snapshot)) {
+        my $snapshots = ashlar($storeid, ['image', 'snapshot', 'list', image($scfg, $volname)]);
+        $source = first { $_->{name} eq $snapshot } @$snapshots;
+    }
+    $class->activate_volume($storeid, $scfg, $volname, $snapshot); # fails for a missing snapshot
+    PVE::Storage::Plugin::write_common_header($stream, byte_count($source->{size}));
+    my $uri = $class->path($scfg, $volname, $storeid, $snapshot);
+    # nbdcopy would treat a file as the whole destination, and overwrite the header.
+    my $copied = eval {
+        PVE::Tools::run_command([['nbdcopy', $uri, '-'], ['cat']], output => '>&' . fileno($stream));
+        1;
+    };
+    my $error = $@;
+    $class->deactivate_volume($storeid, $scfg, $volname, $snapshot);
+    die "cannot export '$storeid:$volname': $error" if !$copied;
+    return;
+}
+
+sub volume_import ($class, $scfg, $storeid, $stream, $volname, $format, $snapshot = undef, $base = undef, $with_snapshots = 0, $may_rename = 0, @) {
+    check_stream('import', "$storeid:$volname", $format, $base, $with_snapshots);
+    my (undef, $name, $vmid) = $class->parse_volname($volname);
+    if ($may_rename && any { $_->{name} eq $name } images($storeid, $scfg)) {
+        my ($prefix) = $name =~ $DISK;
+        $name = new_disk_name($class, $storeid, $scfg, $vmid) =~ s/\Avm/$prefix/r;
+    }
+    my $size = byte_count(scalar(PVE::Storage::Plugin::read_common_header($stream)));
+    my @import = ('image', 'import', '-', image($scfg, $name), '--format', 'raw', '--size', $size);
+    ashlar($storeid, \@import, input => $stream);
+    return "$storeid:$name";
+}
+
 # Access by QEMU
 
 # Both hosts of a migration activate the disk. The image moves at the first write of the
 # destination, which Proxmox VE starts with -incoming.
 sub activate_volume ($class, $storeid, $scfg, $volname, $snapshot = undef, @) {
-    attachment('attach', $storeid, image($scfg, $volname, $snapshot));
+    attachment('attach', $storeid, image($scfg, $volname, $snapshot), wait => 1);
     return 1;
 }
 

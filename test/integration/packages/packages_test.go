@@ -146,7 +146,8 @@ func testDeb(t *testing.T, dir string) {
 	n1.sh("dpkg --force-depends --install /tmp/smb.deb; grep -x 'mask smbd.service' /run/asked; dpkg --purge ashlar-smb; grep -x 'unmask smbd.service' /run/asked")
 
 	n1.must(exec.Command("cp", one(t, dist(t), "ashlar-proxmox_*.deb"), n1.root+"/tmp/proxmox.deb").Run())
-	n1.sh("dpkg --force-depends --install /tmp/proxmox.deb; test -s /usr/share/perl5/PVE/Storage/Custom/AshlarPlugin.pm; dpkg --purge ashlar-proxmox")
+	n1.sh("dpkg --force-depends --install /tmp/proxmox.deb; test -s /usr/share/perl5/PVE/Storage/Custom/AshlarPlugin.pm")
+	n1.sh("test -x /usr/lib/systemd/system-generators/ashlar-proxmox; dpkg --purge ashlar-proxmox")
 
 	n3.stop()
 	n3.sh("apt-get remove -y ashlar; ls /etc/ashlar/secret")

@@ -57,6 +57,7 @@ func (h *host) startQEMU(vmid int, flags ...string) *guest {
 	h.Check(os.WriteFile(firmware, []byte(strings.Repeat("\xf4", 64<<10)), 0o600))
 	cmd := exec.CommandContext(h.Ctx, "qemu-system-x86_64", append(flags,
 		"-nodefaults", "-display", "none", "-m", "16", "-qmp", "unix:"+g.socket+",server=on,wait=off",
+		"-pidfile", filepath.Join(h.dir, fmt.Sprintf("%d.pid", vmid)),
 		"-blockdev", "file,node-name=firmware,read-only=on,filename="+firmware, "-machine", "pflash0=firmware",
 		"-device", "virtio-scsi", "-device", "scsi-hd,id=disk,drive=drive")...)
 	var err error

@@ -51,7 +51,7 @@ func (h *host) run(program string, args ...string) (string, error) {
 	defer cancel()
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = []string{"PATH=" + filepath.Dir(h.Binary), "ASHLAR_ATTACH_DIR=" + filepath.Join(h.dir, "attached")}
+	cmd.Env = []string{"PATH=" + filepath.Dir(h.Binary) + ":/usr/bin", "ASHLAR_ATTACH_DIR=" + filepath.Join(h.dir, "attached")}
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {

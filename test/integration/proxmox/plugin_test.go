@@ -3,12 +3,16 @@
 package proxmox
 
 import (
+	"bytes"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/ashlarfs/ashlar/test/harness"
 )
@@ -16,7 +20,7 @@ import (
 func TestMain(m *testing.M) { os.Exit(harness.Main(m.Run)) }
 
 func TestThePluginServesTheTasksOfProxmox(t *testing.T) {
-	harness.Require(t, "perl", "qemu-io", "qemu-img", "qemu-system-x86_64")
+	harness.Require(t, "perl", "nbdcopy", "qemu-io", "qemu-img", "qemu-system-x86_64")
 	cluster := harness.StartFixture(t)
 	cluster.Ashlar("pool", "create", "vms", "--replicas", "3")
 	cluster.Ashlar("key", "create", "proxmox", "--provision", "--images", "vms", "--output", filepath.Join(cluster.Dir, storage+".toml"))
@@ -31,12 +35,16 @@ func TestThePluginServesTheTasksOfProxmox(t *testing.T) {
 		{"snapshots", snapshots},
 		{"templates and clones", templates},
 		{"resize", resize},
+		{"resize a disk of another owner", resizeForeignDisk},
 		{"old machine version", oldMachine},
 		{"cloud-init", cloudInit},
 		{"temporary disks", temporaryDisks},
+		{"unplug a read-only disk after an upgrade", unplugIdleDisk},
+		{"offline migration", offlineMigration},
 		{"move a disk of a running guest", moveDisk},
 		{"migration", migration},
 		{"failover", failover},
+		{"guests start before the cluster", startBeforeCluster},
 		{"the cluster is down", clusterDown},
 	} {
 		t.Run(task.name, func(t *testing.T) { task.run(newHost(t, cluster), newHost(t, cluster)) })
@@ -155,6 +163,16 @@ func templates(a, b *host) {
 	a.returns(`["vm-132-disk-0"]`, "clone_image", config, storage, template, 132, nil)
 	backup.io("read -P 1 0 1M")
 	backup.Stop(syscall.SIGTERM)
+	// Clones of one snapshot add no layers to the template, which would limit their number.
+	var first, second struct{ Parent string }
+	a.JSON(&first, "image", "info", "vms/vm-131-disk-0")
+	a.JSON(&second, "image", "info", "vms/vm-132-disk-0")
+	if !strings.Contains(first.Parent, template+"@clones.") || first != second {
+		a.T.Errorf("the clones have the parents %v and %v", first, second)
+	}
+	a.io(template, "write -P 3 1M 4k")
+	a.returns(`["vm-133-disk-0"]`, "clone_image", config, storage, template, 133, nil)
+	b.io("vm-133-disk-0", "read -P 3 1M 4k")
 
 	a.call("free_image", storage, config, template, 1, "raw")
 	a.refuses("exists", "rename_volume", config, storage, "vm-132-disk-0", 131, "vm-131-disk-0")
@@ -178,6 +196,15 @@ func resize(a, b *host) {
 	a.refuses("read-only", "volume_resize", config, storage, disk, 4*diskSize, nil, "s1")
 	g.io("read -P 2 15M 1M")
 	b.io(disk, "read -P 3 23M 1M")
+}
+
+// Kubernetes names its volumes after a VM that does not exist.
+func resizeForeignDisk(a, _ *host) {
+	disk := a.newDisk(9999)
+	g := a.start(145, disk)
+	a.call("volume_resize", config, storage, disk, 2*diskSize, g.PID, nil)
+	g.qmp("block_resize", object{"node-name": "drive", "size": 2 * diskSize})
+	g.io("write -P 3 15M 1M")
 }
 
 func oldMachine(a, _ *host) {
@@ -216,6 +243,59 @@ func temporaryDisks(a, _ *host) {
 		a.io(disk, "read -P 1 0 4k")
 		a.call("free_image", storage, config, disk)
 	}
+}
+
+// QEMU closes an idle read-only disk without connecting to the restarted server.
+func unplugIdleDisk(a, _ *host) {
+	g, kept, unplugged := a.start(166, a.newDisk(166)), a.newDisk(166), a.newDisk(166)
+	add := func(name, disk string) {
+		node := a.fileNode(name, disk)
+		node["read-only"] = true
+		g.qmp("blockdev-add", node)
+	}
+	add("kept", kept)
+	add("unplugged", unplugged)
+	a.must(a.Binary, "image", "reattach") // in the order of the names, so the wait below also covers the kept disk
+	g.qmp("blockdev-del", object{"node-name": "unplugged"})
+	harness.EventuallySucceeds(a.T, "the unplugged disk is deleted", func() error {
+		_, err := a.try("free_image", storage, config, unplugged)
+		return err
+	})
+	a.refuses("qemu", "free_image", storage, config, kept)
+	add("unplugged", a.newDisk(166)) // another image with the same socket
+}
+
+func offlineMigration(a, b *host) {
+	const disk = "vm-167-disk-0"
+	stream := binary.LittleEndian.AppendUint64(nil, diskSize+1024)
+	stream = append(append(stream, make([]byte, diskSize)...), bytes.Repeat([]byte{7}, 1024)...)
+	in, out := filepath.Join(a.dir, "in"), filepath.Join(a.dir, "out")
+	for _, method := range []string{"volume_import_formats", "volume_export_formats"} {
+		a.returns(`["raw+size"]`, method, config, storage, disk, nil, nil, 0)
+		a.returns(`[]`, method, config, storage, disk, nil, nil, 1)
+	}
+	receive := func(mayRename int) []any {
+		return []any{config, storage, "<" + in, disk, "raw+size", nil, nil, 0, mayRename}
+	}
+	a.Check(os.WriteFile(in, stream[:len(stream)-512], 0o600))
+	a.refuses("ends after", "volume_import", receive(1)...)
+	a.Check(os.WriteFile(in, stream, 0o600))
+	a.returns(`["ashlar:vm-167-disk-0"]`, "volume_import", receive(0)...)
+	a.refuses("already exists", "volume_import", receive(0)...)
+	a.returns(`["ashlar:vm-167-disk-1"]`, "volume_import", receive(1)...)
+	b.io("vm-167-disk-1", "read -P 7 8M 1k")
+
+	exports := func(snapshot any) {
+		a.call("volume_export", config, storage, ">"+out, disk, "raw+size", snapshot, nil, 0)
+		if got, err := os.ReadFile(out); err != nil || !bytes.Equal(got, stream) {
+			a.T.Errorf("wrong data: the export of snapshot %v has %d bytes that differ from the import: %v", snapshot, len(got), err)
+		}
+	}
+	exports(nil)
+	a.call("volume_snapshot", config, storage, disk, "s1")
+	a.call("volume_resize", config, storage, disk, 2*diskSize, nil)
+	exports("s1")
+	a.checkNoAttachments()
 }
 
 func moveDisk(a, b *host) {
@@ -295,6 +375,27 @@ func failover(a, b *host) {
 		a.T.Fatal("wrong data: the old guest can still write")
 	}
 	g.io("read -P 2 0 4k")
+}
+
+// After a power cut, Proxmox VE starts each guest once. It asks for the size of a cloud-init disk first.
+func startBeforeCluster(a, _ *host) {
+	disk, nodes := a.newDisk(195), []string{"n1", "n2", "n3"}
+	for _, n := range nodes {
+		a.Dev("kill", n)
+	}
+	results := make(chan error, 2)
+	for method, args := range map[string][]any{"activate_volume": {storage, config, disk}, "volume_size_info": {config, storage, disk}} {
+		go func() {
+			_, err := a.try(method, args...)
+			results <- err
+		}()
+	}
+	harness.Elapse(a.Ctx, 35*time.Second) // longer than one attempt of a command
+	for _, n := range nodes {
+		a.Dev("start", n)
+	}
+	a.Check(errors.Join(<-results, <-results))
+	a.io(disk, "write -P 1 0 4k")
 }
 
 func clusterDown(a, _ *host) {
