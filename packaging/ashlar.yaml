@@ -25,6 +25,7 @@ contents:
   - {src: ashlar.service, dst: /usr/lib/systemd/system/ashlar.service, file_info: {mode: 0644}}
   - {dst: /etc/ashlar, type: dir, file_info: {mode: 0755}}
   - {src: needrestart.conf, dst: /etc/needrestart/conf.d/ashlar.conf, type: config, packager: deb, file_info: {mode: 0644}}
+  - {src: libvirt.apparmor, dst: /etc/apparmor.d/abstractions/libvirt-qemu.d/ashlar, type: config, packager: deb, file_info: {mode: 0644}}
   - {src: man/*.gz, dst: /usr/share/man/man1/, file_info: {mode: 0644}}
   - {src: ../man1/ashlar-mount.1.gz, dst: /usr/share/man/man8/mount.ashlar.8.gz, type: symlink}
   - {src: completion.bash, dst: /usr/share/bash-completion/completions/ashlar, file_info: {mode: 0644}}

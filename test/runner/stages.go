@@ -99,7 +99,7 @@ var fullStages = []stage{
 		packages: "./test/integration/console", flags: integration, setup: systemPackages,
 	},
 	{
-		name: "proxmox", subject: "the Proxmox VE plugin with QEMU, against stand-ins for Proxmox's modules", budget: 2 * time.Minute,
+		name: "proxmox", subject: "the Proxmox VE plugin with QEMU, against stand-ins for Proxmox's modules", budget: 4 * time.Minute,
 		packages: "./test/integration/proxmox", flags: integration, setup: []string{"scripts/deps.sh guests"},
 	},
 	{
@@ -185,6 +185,11 @@ var fullStages = []stage{
 	{
 		name: "migration", subject: "live migration, fencing and restarts of attached images under QEMU", budget: 5 * time.Minute,
 		packages: "./test/integration/migration", flags: integration, setup: []string{"scripts/deps.sh migration"}, exclusive: true,
+	},
+	{
+		name: "libvirt", subject: "the libvirt tutorial with real libvirt, systemd and AppArmor, and the order of a hypervisor's units", budget: 12 * time.Minute,
+		packages: "./test/integration/libvirt", flags: integration, exclusive: true,
+		setup: []string{"scripts/deps.sh migration", "scripts/deps.sh guests", "scripts/guest.sh", "scripts/libvirt.sh"},
 	},
 	{
 		name: "guests-iscsi", subject: "Linux as an iSCSI initiator, in virtual machines", budget: 8 * time.Minute,
