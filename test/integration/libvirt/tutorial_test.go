@@ -171,25 +171,24 @@ func TestThePackagedAppArmorRuleLetsAGuestOpenItsDisk(t *testing.T) {
 	g.Start(`mount /dev/vdc /mnt && exec unshare --mount sh -ec 'cd /mnt; for d in proc sys dev; do mount --rbind /$d $d; done
 		mount -t tmpfs run run; mkdir old; pivot_root . old; echo $$ >/old/run/system; exec /usr/bin/sleep infinity'`)
 	pid := g.Until(slow, "grep . /run/system")
-	run := func(script string) (int, string) {
-		return g.Start("nsenter --target %s --mount env --chdir=/root bash -e <<'END'\n%s\nEND", pid, script).Status(slow)
-	}
 	must := func(script string) {
 		t.Helper()
-		if status, out := run(script); status != 0 {
-			t.Fatalf("%s: exit status %d: %s", script, status, out)
-		}
+		g.Start("nsenter --target %s --mount env --chdir=/root bash -e <<'END'\n%s\nEND", pid, script).Wait(slow)
 	}
 	must(page.attach)
 	must("systemctl() { :; }\n" + page.hook)
 	must(`apparmor_parser /etc/apparmor.d/usr.sbin.libvirtd /etc/apparmor.d/usr.lib.libvirt.virt-aa-helper
 		echo 'cgroup_controllers = []' >>/etc/libvirt/qemu.conf
 		virtlogd --daemon; libvirtd --daemon; virsh define web.xml`)
-	if status, out := run("virsh start web"); status == 0 || !strings.Contains(out, "web.sock': Permission denied") {
-		t.Fatalf("without the rule, the start ends with status %d: %s", status, out)
-	}
-	must(`cp -r /package/etc /; virsh start web
-		grep -x 'libvirt-.* (enforce)' /proc/$(cat /run/libvirt/qemu/web.pid)/attr/current`)
+	// Debian's kernel does not check a connection to a socket file, but other kernels require the
+	// permissions of an open for it. A socket cannot be opened, so the error shows AppArmor's verdict.
+	const open = `virsh start web
+		grep -x 'libvirt-.* (enforce)' /proc/$(cat /run/libvirt/qemu/web.pid)/attr/current
+		virsh qemu-monitor-command web --hmp 'drive_add 0 if=none,format=raw,file=/run/ashlar-nbd/default/web.sock' >error 2>&1 || true
+		cat error; grep -q '%s' error`
+	must(fmt.Sprintf(open, "Permission denied"))
+	must("virsh destroy web; rm " + eventLog + "; cp -r /package/etc /")
+	must(fmt.Sprintf(open, "No such device or address"))
 	if events := g.Until(slow, `grep -E '\.{20}|[EX]' /mnt%s`, eventLog); strings.Trim(events, ".") != "B" {
 		t.Errorf("I/O error or wrong data in the guest: %s", events)
 	}
