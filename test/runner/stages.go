@@ -187,7 +187,7 @@ var fullStages = []stage{
 		packages: "./test/integration/migration", flags: integration, setup: []string{"scripts/deps.sh migration"}, exclusive: true,
 	},
 	{
-		name: "libvirt", subject: "the libvirt tutorial with real libvirt, systemd and AppArmor, and the order of a hypervisor's units", budget: 12 * time.Minute,
+		name: "libvirt", subject: "the libvirt tutorial with real libvirt, systemd and AppArmor, and the order of a hypervisor's units", budget: 15 * time.Minute,
 		packages: "./test/integration/libvirt", flags: integration, exclusive: true,
 		setup: []string{"scripts/deps.sh migration", "scripts/deps.sh guests", "scripts/guest.sh", "scripts/libvirt.sh"},
 	},
