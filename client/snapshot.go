@@ -312,12 +312,13 @@ func (s *snapshot) finish() error {
 }
 
 // emptyDir makes a directory without what is in it.
-func (s *snapshot) emptyDir(a *ashlar.Attr, src string, dst entry) (ashlar.Inode, error) {
-	mode := uint16(0o700)
+func (s *snapshot) emptyDir(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, err error) {
+	var made ashlar.Attr
 	if s.overwrite {
-		mode = unfinishedMode
+		made, err = s.makeUnfinishedDir(dst)
+	} else {
+		made, err = s.v.makeDir(dst, privateMode)
 	}
-	made, err := s.v.makeDir(dst, mode)
 	if err != nil {
 		return 0, pathError("snapshot", src, err)
 	}
@@ -505,7 +506,7 @@ func (v *Volume) accessACL(a *ashlar.Attr) (acl.List, error) {
 }
 
 // xattrs copies the extended attributes that the caller may read and set. It removes the others from dst,
-// such as the access control lists that dst has inherited from its directory. access, unless nil, replaces the access ACL.
+// such as inherited access control lists and the marker of an unfinished directory. access, unless nil, replaces the access ACL.
 func (s *snapshot) xattrs(src, dst ashlar.Inode, access acl.List) error {
 	v := s.v
 	names, err := v.fs.ListXattr(v.ctx, v.cred, src)

@@ -48,10 +48,6 @@ func (e *WideningError) Error() string {
 // Unwrap returns [ashlar.Conflict].
 func (*WideningError) Unwrap() error { return ashlar.Conflict }
 
-// unfinishedMode marks a directory that an overwriting restore has created and not finished, so that the next restore
-// does not take it for a private one. The setuid bit has no effect on a directory.
-const unfinishedMode = ashlar.ModeSetuid | 0o700
-
 // protection is an [acl.Protection] with the ACL that S3 requests see on the private directory of a bucket.
 type protection struct {
 	acl.Protection
@@ -142,7 +138,11 @@ func (v *Volume) widening(a, live *ashlar.Attr) (string, error) {
 	switch {
 	case isDir != (live.Type == ashlar.TypeDir), a.Type == ashlar.TypeSymlink, live.Type == ashlar.TypeSymlink:
 		return "", nil
-	case isDir && live.Mode&^ashlar.ModeSetgid == unfinishedMode, !isDir && isUnchanged(a, live):
+	case isDir:
+		if unfinished, err := v.isUnfinished(live); unfinished || err != nil {
+			return "", err
+		}
+	case isUnchanged(a, live):
 		return "", nil
 	}
 	restored, err := v.restoredOver(a, live)

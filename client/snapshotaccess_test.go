@@ -2,11 +2,13 @@ package client
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // listFor returns an ACL with the mode 0750 and an entry for a user.
@@ -87,7 +89,34 @@ func TestARestoreFinishesTheDirectoriesOfAKilledRestore(t *testing.T) {
 		_, err := killed.emptyDir(&was, "", entry{was.Inode, "deep"})
 		ok(t, errors.Join(err, x.v.RestoreFrom(s, "a", RestoreOptions{Overwrite: true})))
 		x.wantOwnedDirectory("a/tree/deep")
+		_, err = x.v.GetXattr("a/tree/deep", x.v.unfinishedXattr())
+		want(t, "the marker of a finished directory", err, ashlar.NoAttr)
 	})
+}
+
+func TestOnlyItsOwnMarkerMakesARestoreOpenAPrivateDirectory(t *testing.T) {
+	const dir = "a/tree/deep"
+	for _, c := range []struct {
+		mode  uint16
+		name  string       // of an extended attribute
+		inode ashlar.Inode // is added to the directory's inode in the value
+	}{
+		{0o4700, "user.other", 0},
+		{0o700, "user.ashlar.restore", 0},    // any user who could write to the directory can have set it
+		{0o700, "trusted.ashlar.restore", 1}, // a copy of an unfinished directory
+		{0o500, "trusted.ashlar.restore", 0}, // a user has changed the mode
+	} {
+		withSnapshots(t, func(t *testing.T, x *scheduling) {
+			s, ino := x.snapshot(), x.attr(dir).Inode
+			ok(t, x.v.SetXattr(dir, c.name, []byte(unfinishedValue(ino+c.inode)), 0))
+			_, err := x.v.fs.SetAttr(t.Context(), x.v.cred, &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: c.mode})
+			ok(t, err)
+			err = x.v.RestoreFrom(s, "a", RestoreOptions{Overwrite: true})
+			if wantWidening(t, err, false, WidenedFile{dir, fmt.Sprintf("mode %04o becomes 0750", c.mode)}); x.attr(dir).Mode != c.mode {
+				t.Errorf("%s has the mode %o", dir, x.attr(dir).Mode)
+			}
+		})
+	}
 }
 
 func TestAUserCanRepeatTheRestoreOfAnotherUsersFile(t *testing.T) {
