@@ -21,11 +21,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
-// storeCheckTimeout is how long "backup add" waits for a node to check the store. It outlasts the retries of a request.
-const storeCheckTimeout = 40 * time.Second
-
-// keyCheckTimeout is how long "backup set" waits for the S3 server to accept new credentials.
-const keyCheckTimeout = 10 * time.Second
+const (
+	// nodeTimeout is how long "backup add" waits for a node that checks the store.
+	nodeTimeout = 40 * time.Second
+	// storeCheckTimeout limits that check, which also reads the list of the backups that the store has.
+	storeCheckTimeout = 5 * time.Minute
+)
 
 var backupJobExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable)
 
@@ -124,7 +125,8 @@ func newBackupAddCmd(g *global) *cobra.Command {
 		Long: `Adds a backup job, which takes one backup now and one at each scheduled time.
 The source is a whole volume, written with a colon as in "main:", or an image.
 "@site" is the configuration and all present and future volumes and images.
-The job needs a key: see "ashlar backup keygen".
+The job needs a key: see "ashlar backup keygen". The command adds no job unless
+a node can write to the store.
 
 ` + storeHelp + `
 The cluster stores the secret key encrypted.
@@ -210,18 +212,10 @@ func (o *jobOptions) add(cmd *cobra.Command, g *global, name, source, location s
 			g.sayf("backup job %s exists with these settings", name)
 			return nil
 		}
-		checking, cancel := context.WithTimeout(ctx, storeCheckTimeout)
-		defer cancel()
-		switch state, err := job.Await(checking, c, j, job.Requests{Prepare: 1}, func(*job.State) {}); {
-		case state.Done.Prepare != 0:
-			g.warnOfForeignBackup(name, &state)
-		case state.Backup.Error != "":
-			return errors.Join(fmt.Errorf("cannot add backup job %s: node %s: %s", name, state.Backup.Node, state.Backup.Error), job.Remove(ctx, c, name))
-		case checking.Err() != nil && ctx.Err() == nil:
-			fmt.Fprintln(g.Err, "warning: no node has checked the store yet; its nodes are busy or down")
-		default:
+		if err := g.checkNewJob(ctx, c, j); err != nil {
 			return err
 		}
+		g.onUndo("backup remove", []string{name})
 		if g.json {
 			return printJSON(g.Out, j.Settings)
 		}
@@ -230,6 +224,39 @@ func (o *jobOptions) add(cmd *cobra.Command, g *global, name, source, location s
 		g.sayf("A restore needs the private key and access to the store. Keep both outside the cluster.")
 		return nil
 	})
+}
+
+// checkNewJob waits until a node has written to the store of a new job. Otherwise it removes the job.
+func (g *global) checkNewJob(ctx context.Context, c *client.Client, j *job.Job) error {
+	checking, cancel := context.WithTimeout(ctx, storeCheckTimeout)
+	defer cancel()
+	idle := time.AfterFunc(nodeTimeout, cancel)
+	defer idle.Stop()
+	state, err := job.Await(checking, c, j, job.Requests{Prepare: 1}, func(s *job.State) {
+		if s.Backup.Running(time.Now()) {
+			idle.Reset(nodeTimeout)
+		}
+	})
+	switch {
+	case state.Done.Prepare != 0:
+		g.warnOfForeignBackup(j.Name, &state)
+		return nil
+	case state.Backup.Error != "":
+		err = fmt.Errorf("cannot add backup job %s: node %s: %s", j.Name, state.Backup.Node, state.Backup.Error)
+	case checking.Err() == nil || ctx.Err() != nil:
+		return err
+	case errors.Is(checking.Err(), context.DeadlineExceeded):
+		err = hintf(failf(ashlar.Timeout, "cannot add backup job %s: the store %s has not responded within %v", j.Name, j.Location, storeCheckTimeout), "check the store's server or mount")
+	default:
+		err = hintf(failf(ashlar.Timeout, "cannot add backup job %s: no node has tested the store, because the nodes that may run the job are down", j.Name),
+			"start one of them; `ashlar node list` shows their states")
+	}
+	removing, stop := context.WithTimeout(ctx, nodeTimeout)
+	defer stop()
+	if failure := job.Remove(removing, c, j.Name); failure != nil {
+		return hintf(errors.Join(err, failure), "remove the job with `ashlar backup remove %s`", j.Name)
+	}
+	return err
 }
 
 func newBackupSetCmd(g *global) *cobra.Command {
@@ -275,7 +302,7 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 		}
 	}
 	var keyErr error
-	edit := func(s *job.Settings) (err error) {
+	edit := func(a *admin.Conn, s *job.Settings) (err error) {
 		n, old := 0, *s
 		for flag, apply := range map[string]func(){
 			"key-file": func() { s.PublicKeys = given.PublicKeys }, "public-key": func() { s.PublicKeys = given.PublicKeys },
@@ -304,18 +331,23 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 			return cmderr.NeedsForce(failf(ashlar.Conflict, "nothing was changed: job %s keeps its backups for %s, and at least the newest %d; it would permanently delete those beyond %s and the newest %d",
 				name, keepText(&old), old.Keep/old.Every, keepText(s), s.Keep/s.Every))
 		}
-		if err == nil && secret != "" && s.IsS3() {
+		if err != nil || !s.IsS3() {
+			return err
+		}
+		if secret != "" {
 			if err := g.checkPermanentKey(s.Config); err != nil {
 				return err
 			}
-			if keyErr = tryStoreKey(c.Context(), s, secret); store.IsWrongKey(keyErr) {
-				return fmt.Errorf("cannot change backup job %s: %w", name, keyErr)
-			}
 		}
-		return err
+		_, inTerminal := g.environment.(terminalEnv)
+		// Only a node of the job knows that the job cannot reach its store.
+		if keyErr = tryChangedStore(c.Context(), a, s, &old, secret); store.IsWrongKey(keyErr) || keyErr != nil && !inTerminal && len(s.Nodes) == 0 {
+			return fmt.Errorf("cannot change backup job %s: %w", name, keyErr)
+		}
+		return nil
 	}
 	return g.admin(func(a *admin.Conn) error {
-		j, err := job.Set(c.Context(), a, name, edit, secret)
+		j, err := job.Set(c.Context(), a, name, func(s *job.Settings) error { return edit(a, s) }, secret)
 		if err != nil {
 			return err
 		}
@@ -333,15 +365,28 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 	})
 }
 
-// tryStoreKey sends one listing request to a job's S3 store from this machine.
-func tryStoreKey(ctx context.Context, s *job.Settings, secret string) error {
-	bucket, err := store.Open(s.Config, secret)
+// tryChangedStore tests a job's S3 store from this machine, if the access to it changes. secret is empty if it stays.
+func tryChangedStore(ctx context.Context, a *admin.Conn, s, old *job.Settings, secret string) error {
+	was := old.Config
+	if was.Bandwidth = s.Bandwidth; secret == "" && (s.Config == was || s.Endpoint != was.Endpoint) { // job.Set refuses the latter
+		return nil
+	}
+	j, err := job.Read(ctx, a, s.Name)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, keyCheckTimeout)
-	defer cancel()
-	_, err = bucket.List(ctx, s.Name+"/key-check") // no object has this prefix, so the response is small
+	var bucket store.Store
+	if j.Config = s.Config; secret == "" {
+		bucket, err = j.OpenStore(ctx, a)
+	} else {
+		bucket, err = store.Open(s.Config, secret)
+	}
+	if err == nil {
+		err = store.Probe(ctx, bucket)
+	}
+	if err == nil && s.Endpoint == was.Endpoint { // a new endpoint may be the cluster's own, which gets no object
+		err = store.Prepare(ctx, bucket)
+	}
 	return err
 }
 

@@ -45,6 +45,16 @@ func (w Worker) Backup(ctx context.Context, name string) error {
 	return w.runTask(ctx, name, backupTask, (*run).maintain)
 }
 
+// prepare is like [Worker.Backup], but only checks the store of a new job.
+func (w Worker) prepare(ctx context.Context, name string) error {
+	return w.runTask(ctx, name, backupTask, func(r *run, ctx context.Context, s State) error {
+		if err := r.checkOutside(ctx, s.StoreCheck); err != nil || r.job.Requests.Prepare == s.Done.Prepare {
+			return err
+		}
+		return r.prepareStore(ctx)
+	})
+}
+
 // Verify is like [Worker.Backup] for the verification of a job's backups.
 func (w Worker) Verify(ctx context.Context, name string) error {
 	return w.runTask(ctx, name, verifyTask, (*run).verify)

@@ -72,7 +72,7 @@ func (s *service) list(ctx context.Context) (jobs []jobloop.Job, revision uint64
 	for _, d := range docs {
 		if j, err := decodeJob(d); err == nil && j.decodePolicy(policies[j.Name]) == nil && j.RunsOn(s.Name) { // the health report names a corrupt job
 			caches[j.ID] = cmp.Or(s.caches[j.ID], new(repository.Cache))
-			tasks := []jobloop.Task{s.loopTask(j, backupTask, caches[j.ID], Worker.Backup), s.loopTask(j, verifyTask, nil, Worker.Verify)}
+			tasks := []jobloop.Task{s.loopTask(j, backupTask, caches[j.ID], Worker.Backup), s.loopTask(j, verifyTask, nil, Worker.Verify), s.prepareTask(j)}
 			jobs = append(jobs, jobloop.Job{ID: j.ID, Version: j.version, Tasks: tasks})
 		}
 	}
@@ -92,6 +92,28 @@ func (s *service) loopTask(j *Job, t *task, cache *repository.Cache, work func(W
 		Yield: func() time.Duration { return s.yield(j, t.state(&state)) },
 		Slots: s.slots[t],
 		Run:   func(ctx context.Context) { s.attempt(ctx, j, t, cache, work) },
+		Pause: time.Second,
+	}
+}
+
+// prepareTask checks the store of a new job while other backups occupy all slots, because a user waits for that check.
+func (s *service) prepareTask(j *Job) jobloop.Task {
+	return jobloop.Task{
+		UntilDue: func(ctx context.Context) time.Duration {
+			if j.Requests != (Requests{Prepare: 1, Backup: 1}) {
+				return sleepMax
+			}
+			switch wait, state := s.untilDue(ctx, j, backupTask); {
+			case state.Done.Prepare != 0 || state.Backup.Error != "":
+				return sleepMax
+			case wait > 0 || state.Backup.Running(s.Now()) || len(s.slots[backupTask]) < tasksAtOnce:
+				return reportEvery
+			}
+			return 0
+		},
+		Yield: func() time.Duration { return reportEvery }, // a node with a free slot is preferred
+		Slots: make(chan struct{}, 1),
+		Run:   func(ctx context.Context) { s.attempt(ctx, j, backupTask, nil, Worker.prepare) },
 		Pause: time.Second,
 	}
 }

@@ -19,13 +19,17 @@ const (
 	// retryShort replaces retryLong for a check of the store, and while the server has never responded.
 	// The address is then more likely wrong than the server down.
 	retryShort = 16 * time.Second
+	// retryOfProbe replaces retryLong in [Probe].
+	retryOfProbe = 2 * time.Second
 	// noticeAfter is how long a request fails before it is reported, and noticeEvery the interval between reports.
 	noticeAfter = 2 * time.Second
 	noticeEvery = time.Minute
 )
 
-// checkKey marks the context of a check for which a user waits.
+// checkKey marks the context of a check for which a user waits. Its value is the time for which requests are repeated.
 type checkKey struct{}
+
+func isCheck(ctx context.Context) bool { return ctx.Value(checkKey{}) != nil }
 
 // retrier repeats the requests of one store.
 type retrier struct {
@@ -73,7 +77,10 @@ func (r *retrier) retry(ctx context.Context, s Store, temporary func(error) bool
 }
 
 func (r *retrier) retryLimit(ctx context.Context) time.Duration {
-	if ctx.Value(checkKey{}) != nil || !r.responded.Load() {
+	if limit, ok := ctx.Value(checkKey{}).(time.Duration); ok {
+		return limit
+	}
+	if !r.responded.Load() {
 		return retryShort
 	}
 	return retryLong

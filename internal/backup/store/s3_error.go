@@ -131,6 +131,18 @@ func IsWrongKey(err error) bool {
 	return ok && (e.Code == "InvalidAccessKeyId" || e.Code == "SignatureDoesNotMatch" || e.status == http.StatusUnauthorized)
 }
 
+// IsMissingBucket reports whether an S3 server has no bucket of the store's name.
+func IsMissingBucket(err error) bool {
+	e, ok := errors.AsType[*serverError](err)
+	return ok && e.Code == "NoSuchBucket"
+}
+
+// IsDenied reports whether an S3 server knows the access key, but does not let it use the store.
+func IsDenied(err error) bool {
+	e, ok := errors.AsType[*serverError](err)
+	return ok && e.Code == "AccessDenied"
+}
+
 // IsRefusal reports whether a store is reachable and forbids an operation, for example on a locked object.
 func IsRefusal(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || statusOf(err)/100 == 4 && !temporary(err)
@@ -167,6 +179,9 @@ func (b *bucket) connectionError(err error) error {
 	err = fmt.Errorf("the connection to %s failed: %w", b.config.Endpoint, err)
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return fmt.Errorf("%w: check the host name, or give the server's CA with --ca-file", err)
+	}
+	if errors.Is(err, stallError(stallTimeoutOfCheck)) { // the user does not wait for another attempt
+		return fmt.Errorf("%w: check the server and its address", err)
 	}
 	if errors.Is(err, http.ErrSchemeMismatch) {
 		return fmt.Errorf("%w: begin the endpoint with http://", err)

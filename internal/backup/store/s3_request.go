@@ -30,16 +30,22 @@ const (
 	connectionsIdle = 40
 	// stallTimeout ends an attempt that transfers nothing. A slow transfer has no time limit.
 	stallTimeout = 2 * time.Minute
+	// stallTimeoutOfCheck replaces stallTimeout in a check of the store, for which a user waits.
+	stallTimeoutOfCheck = 15 * time.Second
 	// responseMax is the largest response. It is far above the size of any object of a backup.
 	responseMax = 1 << 30
 	// redirectsMax limits the changes of the region in one request.
 	redirectsMax = 3
 )
 
-var (
-	errStalled  = fmt.Errorf("the server has not transferred any data for %v", stallTimeout)
-	errTooLarge = errors.New("the response is larger than 1 GiB")
-)
+var errTooLarge = errors.New("the response is larger than 1 GiB")
+
+// stallError ends an attempt that has transferred nothing for this long.
+type stallError time.Duration
+
+func (e stallError) Error() string {
+	return fmt.Sprintf("the server has not responded for %v", time.Duration(e))
+}
 
 // bucket is a store on an S3 server.
 type bucket struct {
@@ -132,11 +138,15 @@ func (b *bucket) do(ctx context.Context, r request) (body []byte, err error) {
 func (b *bucket) attempt(ctx context.Context, via *route, r request, digest [sha256.Size]byte) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
+	stall := stallTimeout
+	if isCheck(ctx) {
+		stall = stallTimeoutOfCheck
+	}
+	watchdog := time.AfterFunc(stall, func() { cancel(stallError(stall)) })
 	defer watchdog.Stop()
 	watched := func(r io.Reader) io.Reader {
 		return b.pacer.reader(ctx, readerFunc(func(p []byte) (int, error) {
-			watchdog.Reset(stallTimeout)
+			watchdog.Reset(stall)
 			return r.Read(p)
 		}))
 	}

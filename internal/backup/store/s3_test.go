@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -150,6 +151,26 @@ func TestAPrivateCAMustBeGiven(t *testing.T) {
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	if err := testBucket(t, server.URL, string(ca)).Delete(t.Context(), "a"); err != nil {
 		t.Errorf("with the CA: %v", err)
+	}
+}
+
+// silentServer is a transport whose requests get no response.
+type silentServer struct{}
+
+func (silentServer) RoundTrip(r *http.Request) (*http.Response, error) {
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}
+
+func TestACheckGivesUpSoonOnAServerThatNeverResponds(t *testing.T) {
+	for _, check := range []func(context.Context, Store) error{Prepare, Probe} {
+		synctest.Test(t, func(t *testing.T) {
+			b, start := testBucket(t, "http://127.0.0.1", ""), time.Now()
+			b.http.Transport = silentServer{}
+			if err := check(t.Context(), b); !strings.Contains(fmt.Sprint(err), "the server has not responded") || time.Since(start) != stallTimeoutOfCheck {
+				t.Errorf("after %v: %v", time.Since(start), err)
+			}
+		})
 	}
 }
 

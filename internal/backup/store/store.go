@@ -67,7 +67,7 @@ func Prepare(ctx context.Context, s Store) error {
 	if d, ok := s.(*directory); ok {
 		return d.prepare(ctx)
 	}
-	ctx = context.WithValue(ctx, checkKey{}, true)
+	ctx = context.WithValue(ctx, checkKey{}, retryShort)
 	if err := s.Create(ctx, markerName, []byte(markerText)); err != nil && !IsArchived(err) {
 		return err
 	}
@@ -78,6 +78,12 @@ func Prepare(ctx context.Context, s Store) error {
 		return err
 	}
 	return nil
+}
+
+// Probe checks that a store responds and accepts its credentials. It writes nothing, and gives up within half a minute.
+func Probe(ctx context.Context, s Store) error {
+	_, err := s.List(context.WithValue(ctx, checkKey{}, retryOfProbe), markerName)
+	return err
 }
 
 func checkName(name string) error {
