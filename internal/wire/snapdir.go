@@ -12,6 +12,8 @@ const (
 	SnapshotsDir = ".snapshots"
 	// CloneTempPrefix begins the name of a cloned tree that is being built or removed.
 	CloneTempPrefix = ".ashlar-snapshot-"
+	// RestoreTempPrefix begins the names of the working files of a restore from a backup.
+	RestoreTempPrefix = ".ashlar-restore-"
 	// ScheduleXattr marks a directory in SnapshotsDir as a clone that a schedule has made. All
 	// scheduled snapshots from before 0.10.0 are such clones.
 	ScheduleXattr = "trusted.ashlar.schedule"

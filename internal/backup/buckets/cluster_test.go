@@ -85,6 +85,7 @@ func TestOnACluster(t *testing.T) {
 		{"a copy that has been served cannot be planted again", (*world).replanted},
 		{"a restored copy waits until its name is free", (*world).waiting},
 		{"a restore into a volume refuses the journal and the directory of another user", (*world).otherOwner},
+		{"a restore that meets a quota removes its files, unless it can resume or has met another file", (*world).overQuota},
 		{"exclusions apply to the keys of old versions and unmapped objects", (*world).excludedKeys},
 		{"old versions and unmapped objects are found and restored by their keys", (*world).foundByKey},
 		{"an interrupted import continues under its new name", (*world).interrupted},

@@ -80,6 +80,7 @@ type builder struct {
 	journal *journal
 	every   time.Duration
 	pools   *poolAssigner // nil unless the target is a volume
+	created *creations    // the same
 
 	dir    *directory  // receives entries; nil after the end of the root
 	file   *fileWriter // receives records; nil between files
@@ -111,7 +112,7 @@ func build(ctx context.Context, src Source, root node, j *journal, o RestoreOpti
 	b := &builder{
 		root: &directory{node: root, created: make(chan struct{}), inode: src.Header().Root}, journal: j,
 		every: cmp.Or(o.CheckpointEvery, checkpointEvery), linked: map[ashlar.Inode]*linkedFile{}, next: j.start, saved: time.Now(),
-		slots: make(chan struct{}, writesAtOnce), stop: stop, pools: o.assigner,
+		slots: make(chan struct{}, writesAtOnce), stop: stop, pools: o.assigner, created: o.created,
 	}
 	close(b.root.created)
 	b.dir = b.root
@@ -173,6 +174,7 @@ func (b *builder) checkpoint(ctx context.Context) error {
 		return err
 	}
 	b.saved = time.Now()
+	b.created.keep()
 	return b.journal.save(ctx, b.next)
 }
 

@@ -14,10 +14,11 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // journalPrefix starts the name of the file that marks a directory as the target of an unfinished restore.
-const journalPrefix = ".ashlar-restore-"
+const journalPrefix = wire.RestoreTempPrefix
 
 // journalMax limits the part of a journal that a restore reads.
 const journalMax = 1 << 30
@@ -99,8 +100,7 @@ func checkEmpty(ctx context.Context, dir node, target string) error {
 		return err
 	}
 	for _, name := range names {
-		rest, isJournal := strings.CutPrefix(name, journalPrefix)
-		if backup, _, _ := strings.Cut(rest, "."); isJournal && strings.Count(rest, ".") == 1 {
+		if backup, _, _ := strings.Cut(strings.TrimPrefix(name, journalPrefix), "."); IsUnfinished(name) {
 			return cmderr.Hintf(errNotEmpty(target), "it has an unfinished restore of backup %s; to continue that restore, give its --path if it had one, and add --backup %[1]s --resume", backup)
 		}
 	}

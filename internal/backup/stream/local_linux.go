@@ -24,8 +24,8 @@ func RestoreDirectory(ctx context.Context, src Source, target string, o RestoreO
 	if err := checkFullVolume(src.Header()); err != nil {
 		return Restored{}, err
 	}
-	dir, err := placeFile(src.Header(), target, os.Stat, os.Lstat)
-	if err == nil {
+	dir, name, err := placeFile(src.Header(), target, os.Stat, os.Lstat)
+	if o.fileName = name; err == nil {
 		err = os.MkdirAll(cmp.Or(dir, target), 0o700)
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -30,6 +31,8 @@ type RestoreOptions struct {
 	RecordLost func([]LostEntry) error
 
 	assigner *poolAssigner // set by RestoreVolume
+	created  *creations    // the same
+	fileName string        // that the only file of a stream gets, unless it keeps its name
 }
 
 // Restored is the result of a restore. A restore continues past the files that it cannot restore. It then
@@ -67,24 +70,29 @@ func checkFullVolume(h Header) error {
 	return nil
 }
 
-// placeFile returns the existing directory that gets the only file of a stream. That is the target, or
-// else its parent if the target has the file's name. It returns "" if the restore must create the target.
-func placeFile(h Header, target string, stat, lstat func(string) (fs.FileInfo, error)) (dir string, err error) {
+// placeFile returns the directory and the name that the only file of a stream gets. As with cp, an existing directory
+// receives the file, and any other target becomes the file. It returns "" if the restore must create the target
+// as a directory, which a final slash requests.
+func placeFile(h Header, target string, stat, lstat func(string) (fs.FileInfo, error)) (dir, name string, err error) {
 	if h.File == "" {
-		return "", nil
+		return "", "", nil
 	}
-	parent, name := path.Split(target)
+	dir, name = path.Split(target)
 	if info, err := stat(target); err == nil && info.IsDir() {
-		dir = cmp.Or(target, ".")
-	} else if name == h.File {
-		dir = cmp.Or(parent, ".")
-	} else {
-		return "", nil
+		dir, name = target, h.File
+	} else if name == "" || name == "." || name == ".." {
+		return "", "", nil
 	}
-	if _, err := lstat(path.Join(dir, h.File)); err == nil {
-		return "", errFileExists(path.Join(dir, h.File))
+	if _, err := lstat(path.Join(dir, name)); err == nil {
+		return "", "", errFileExists(path.Join(dir, name))
 	}
-	return dir, nil
+	return cmp.Or(dir, "."), name, nil
+}
+
+// IsUnfinished reports whether an entry of a directory marks it as the target of a restore that can be resumed.
+func IsUnfinished(entry string) bool {
+	rest, ok := strings.CutPrefix(entry, journalPrefix)
+	return ok && strings.Count(rest, ".") == 1
 }
 
 // restoreTree restores a stream into an empty directory. target is the directory's name for messages.
@@ -92,6 +100,9 @@ func restoreTree(ctx context.Context, src Source, dir node, target string, o Res
 	j, err := openJournal(ctx, src.Header(), dir, target, o)
 	if err != nil {
 		return result, err
+	}
+	if j.resumed {
+		o.created.keep()
 	}
 	root, err := dir.open(ctx, &Record{Type: ashlar.TypeDir, Name: "."})
 	if err != nil {
@@ -102,6 +113,8 @@ func restoreTree(ctx context.Context, src Source, dir node, target string, o Res
 		err = locateLost(ctx, n, j.lost, o.RecordLost)
 	}
 	switch err = cmp.Or(err, j.close(ctx)); {
+	case err != nil && j.resumable() && o.Resume:
+		err = cmderr.Hintf(err, "%s is incomplete; to continue, remove the cause and repeat the restore", target)
 	case err != nil && j.resumable():
 		err = cmderr.Hintf(err, "%s is incomplete; to continue, run the command again with --resume", target)
 	case err != nil:
@@ -158,10 +171,10 @@ func restoreFile(ctx context.Context, src Source, dir node, target string, o Res
 	result, err = restoreTree(ctx, withoutRoot{src}, private, path.Join(target, r.Name), o)
 	built := err == nil || len(result.Lost) > 0
 	if !built && h.Numbering != "" {
-		return result, cmderr.Hintf(err, "run the same command to resume, or delete %s", path.Join(target, r.Name))
+		return result, cmderr.Hintf(err, "repeat the restore to resume it, or delete %s", path.Join(target, r.Name))
 	}
 	if built {
-		err = moveEntries(ctx, private, dir, target)
+		err = moveEntries(ctx, private, dir, target, map[string]string{h.File: o.fileName})
 	}
 	if cleanup := errors.Join(removeDirectory(ctx, dir, r.Name, private), dir.sync(ctx)); err != nil || cleanup != nil {
 		return Restored{}, cmderr.Hintf(errors.Join(err, cleanup), "correct the problem, and run the command again")
@@ -169,11 +182,13 @@ func restoreFile(ctx context.Context, src Source, dir node, target string, o Res
 	return result, result.failure(target)
 }
 
-func moveEntries(ctx context.Context, from, to node, target string) error {
+// moveEntries moves all entries of a directory. Those in newNames get another name.
+func moveEntries(ctx context.Context, from, to node, target string, newNames map[string]string) error {
 	names, err := from.names(ctx)
 	for i := 0; i < len(names) && err == nil; i++ {
-		if err = from.rename(ctx, names[i], to, names[i]); isExisting(err) {
-			return errFileExists(path.Join(target, names[i]))
+		name := cmp.Or(newNames[names[i]], names[i])
+		if err = from.rename(ctx, names[i], to, name); isExisting(err) {
+			return errFileExists(path.Join(target, name))
 		}
 	}
 	return err

@@ -12,13 +12,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // RestoreVolume writes a full stream of a volume into a directory of a volume. The directory must
 // be empty or not exist, unless the stream has a single file. The root of a volume may have /.snapshots.
-// See [Restored] for files that cannot be restored.
+// See [Restored] for files that cannot be restored. If it runs out of space before its first checkpoint,
+// it removes a target that it has created.
 func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, target string, o RestoreOptions) (result Restored, err error) {
 	if err := checkFullVolume(src.Header()); err != nil {
 		return result, err
@@ -33,11 +35,16 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 		return result, err
 	}
 	defer func() { err = errors.Join(err, files.Close(ctx)) }() // Close syncs
-	dir, err := placeFile(src.Header(), target,
+	dir, name, err := placeFile(src.Header(), target,
 		func(name string) (fs.FileInfo, error) { return v.Stat(client.Clean(name)) },
 		func(name string) (fs.FileInfo, error) { return v.Lstat(client.Clean(name)) })
-	o.assigner = newPoolAssigner(src.Header(), o)
-	t := &restoreTarget{volume: v, files: files, pools: o.assigner, ancestors: src.Header().Ancestors, mode: parentMode(src.Header(), dir == "")}
+	o.assigner, o.created, o.fileName = newPoolAssigner(src.Header(), o), newCreations(), name
+	t := &restoreTarget{volume: v, files: files, pools: o.assigner, created: o.created, ancestors: src.Header().Ancestors, mode: parentMode(src.Header(), dir == "")}
+	defer func() {
+		if (errors.Is(err, ashlar.Quota) || errors.Is(err, ashlar.NoSpace)) && t.created.undo(ctx) == nil {
+			err = cmderr.Hintf(err, "nothing was restored; raise the quota or free some space, and repeat the restore, or choose another target")
+		}
+	}()
 	restore := restoreTree
 	switch {
 	case err != nil:
@@ -81,6 +88,7 @@ type restoreTarget struct {
 	volume    *client.Volume
 	files     *file.FS
 	pools     *poolAssigner
+	created   *creations
 	ancestors map[string]*Record // see [Header.Ancestors]
 	mode      fs.FileMode        // of a new parent that is not among the ancestors
 }
@@ -104,7 +112,25 @@ func (t *restoreTarget) directory(dir string) (*volumeNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &volumeNode{fs: t.files, inode: info.Sys().(*ashlar.Attr).Inode, kind: ashlar.TypeDir}, nil
+	return &volumeNode{fs: t.files, inode: info.Sys().(*ashlar.Attr).Inode, kind: ashlar.TypeDir, created: t.created}, nil
+}
+
+// mkdir creates a directory. It returns nil if the name exists, for example because another restore was faster.
+func (t *restoreTarget) mkdir(dir string, mode fs.FileMode) (*volumeNode, error) {
+	if err := t.volume.Mkdir(dir, mode); errors.Is(err, fs.ErrExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	parent, err := t.directory(path.Dir(dir))
+	if err != nil {
+		return nil, err
+	}
+	n, err := t.directory(dir)
+	if err == nil {
+		t.created.add(parent, path.Base(dir), n.inode)
+	}
+	return n, err
 }
 
 // makeParents creates dir and its missing parents. A directory that was above the restored path gets
@@ -118,15 +144,11 @@ func (t *restoreTarget) makeParents(ctx context.Context, dir string) error {
 	}
 	attributes := t.ancestors[dir]
 	if attributes == nil {
-		return t.volume.MkdirAll(dir, t.mode)
-	}
-	if err := t.volume.Mkdir(dir, 0o700); errors.Is(err, fs.ErrExist) { // another restore was faster
-		return nil
-	} else if err != nil {
+		_, err := t.mkdir(dir, t.mode)
 		return err
 	}
-	n, err := t.directory(dir)
-	if err != nil {
+	n, err := t.mkdir(dir, 0o700)
+	if n == nil {
 		return err
 	}
 	return errors.Join(n.setAttributes(ctx, attributes), t.pools.assign(ctx, n, dir, attributes.Inode))
@@ -137,13 +159,13 @@ func (t *restoreTarget) makeDirectory(ctx context.Context, dir string, root ashl
 	if err := t.makeParents(ctx, path.Dir(dir)); err != nil {
 		return err
 	}
-	_, err := t.volume.Stat(dir)
-	isNew := errors.Is(err, fs.ErrNotExist)
-	if err := t.volume.MkdirAll(dir, 0o700); err != nil || !isNew {
-		return err
+	if _, err := t.volume.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		t.created.keep()                     // the restore makes the directory private, which only its completion reverts
+		return t.volume.MkdirAll(dir, 0o700) // which refuses a file
 	}
-	n, err := t.directory(dir)
-	if err != nil {
+	n, err := t.mkdir(dir, 0o700)
+	if n == nil {
+		t.created.keep()
 		return err
 	}
 	return t.pools.assign(ctx, n, dir, root)

@@ -21,6 +21,8 @@ type volumeNode struct {
 	kind   ashlar.FileType
 	handle *file.Handle // of a regular file
 	size   uint64       // that the file must have at the end
+	// created, unless nil, records the entries that are created in and below this directory.
+	created *creations
 }
 
 func (n *volumeNode) create(ctx context.Context, r *Record) (node, error) {
@@ -31,17 +33,20 @@ func (n *volumeNode) create(ctx context.Context, r *Record) (node, error) {
 		if err != nil {
 			return nil, err
 		}
+		n.created.add(n, r.Name, h.Inode())
 		return &volumeNode{fs: n.fs, inode: h.Inode(), kind: r.Type, handle: h, size: r.Size}, nil
 	case ashlar.TypeSymlink:
 		m.Mode, m.Target = ashlar.ModePerm, r.Target
 	}
 	a, err := n.fs.Make(ctx, superuser, m)
-	if errors.Is(err, ashlar.Exist) && r.Type == ashlar.TypeDir && r.Name == client.SnapshotsDir && n.inode == n.fs.Root() {
+	if err == nil {
+		n.created.add(n, r.Name, a.Inode)
+	} else if errors.Is(err, ashlar.Exist) && r.Type == ashlar.TypeDir && r.Name == client.SnapshotsDir && n.inode == n.fs.Root() {
 		if a, err = n.fs.Lookup(ctx, superuser, n.inode, r.Name); err == nil && a.Type != ashlar.TypeDir {
 			err = ashlar.E("restore", ashlar.NotDir, r.Name, nil)
 		}
 	}
-	return &volumeNode{fs: n.fs, inode: a.Inode, kind: r.Type}, err
+	return &volumeNode{fs: n.fs, inode: a.Inode, kind: r.Type, created: n.created}, err
 }
 
 // makePrivate closes an existing directory like a new one, until it gets its attributes. A key that
