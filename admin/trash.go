@@ -29,6 +29,8 @@ type TrashEntry struct {
 	DeletedBy uint32    `json:"deleted_by"` // user ID
 	// Damaged is set if part of the file was in a placement group that was given up as lost.
 	Damaged bool `json:"damaged,omitempty"`
+	// Temporary is set for a lock file, a database journal, or a working file of a restore.
+	Temporary bool `json:"temporary,omitempty"`
 }
 
 // TrashFilter selects entries in the trash of a volume.
@@ -108,7 +110,8 @@ type RestoreOptions struct {
 // TrashRestore is the result of [Conn.RestoreTrash].
 type TrashRestore struct {
 	Restored uint64 `json:"restored"` // entries that have their names back
-	// Skipped counts the entries that stay in the trash because their path is in use.
+	// Skipped counts the entries that stay in the trash because their path is in use, or because their
+	// directory was recreated and now admits more users.
 	Skipped      uint64   `json:"skipped"`
 	SkippedPaths []string `json:"skipped_paths,omitempty"` // the first ten of them
 	// Earlier counts the entries that stay in the trash because they were deleted or replaced earlier than the
@@ -186,7 +189,7 @@ func (c *Conn) Trash(ctx context.Context, f TrashFilter, limit int) ([]TrashEntr
 		}
 		list = append(list, TrashEntry{
 			ID: e.ID, Path: e.Path, Type: typeWord(e.Type), Size: e.Size, Owner: e.Owner, Deleted: time.Unix(0, e.Deleted).UTC(),
-			DeletedBy: e.DeletedBy, Damaged: e.Damaged,
+			DeletedBy: e.DeletedBy, Damaged: e.Damaged, Temporary: isTemporary(e),
 		})
 		if len(list) == limit {
 			break
@@ -384,9 +387,9 @@ func (r *TrashRestore) failure(f TrashFilter) error {
 			"the restore is incomplete: %d of the restored files had data in a placement group that was given up", r.Damaged)
 	case r.Skipped > 0:
 		return fail(ashlar.Exist, "a restore never overwrites; rename the current files and run the command again, or give a free name with --to",
-			"the restore is incomplete: the path of %d of the entries is in use, so they stay in the trash and will expire", r.Skipped)
+			"the restore is incomplete: %d of the entries stay in the trash and will expire, because a newer file or directory is in their way", r.Skipped)
 	case r.Restored == 0 && r.Earlier > 0:
-		return fail(ashlar.Exist, "restore an entry by its own path, and give a free name with --to if the path is in use",
+		return fail(ashlar.Exist, "to restore them too, add --all, or restore an entry by its own path",
 			"nothing was restored: the trash has only temporary files, and files that were deleted or replaced earlier")
 	}
 	return nil

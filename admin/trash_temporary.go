@@ -3,6 +3,7 @@ package admin
 import (
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -28,6 +29,11 @@ func isLockFile(e *wire.Removal) bool {
 
 func hasTemporaryName(e *wire.Removal) bool {
 	return isJournal(e) || wire.IsLockName(path.Base(e.Path))
+}
+
+// isTemporary implements [TrashEntry.Temporary].
+func isTemporary(e *wire.Removal) bool {
+	return hasTemporaryName(e) || isRemovedByOwner(e) || strings.Contains(e.Path, "/"+wire.CloneTempPrefix) || strings.Contains(e.Path, "/"+wire.RestoreTempPrefix)
 }
 
 // isRemovedByOwner reports whether a program has removed its own journal or lock file.

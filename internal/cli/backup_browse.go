@@ -44,10 +44,13 @@ func newBackupLsCmd(g *global) *cobra.Command {
 		Args: args(1, 2),
 		RunE: func(c *cobra.Command, a []string) error {
 			r, keys, err := o.openWithKeys(c.Context(), g, a)
-			if err != nil {
-				return err
+			var rd *repository.Reader
+			if err == nil {
+				rd, err = r.Read(c.Context(), o.id, repository.ReadOptions{Identities: keys})
 			}
-			rd, err := r.Read(c.Context(), o.id, repository.ReadOptions{Identities: keys})
+			if e, inConsole := g.environment.(*consoleEnv); inConsole && repository.IsWrongKey(err) {
+				e.out.RejectKey()
+			}
 			if err != nil {
 				return err
 			}

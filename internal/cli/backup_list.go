@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -22,12 +23,17 @@ type listedBackup struct {
 
 func newBackupListCmd(g *global) *cobra.Command {
 	var so storeOptions
+	var sources bool
+	var id string
 	c := &cobra.Command{
 		Use: "list [STORE] [JOB]", Short: "list the backups in a store",
 		Long: `Lists complete backups by job, then oldest first. Give STORE, JOB or both. It
 needs no private key, and with STORE no cluster. A single argument is a store
 unless it is a valid job name. A backup with only damaged manifests causes a
 warning. STORE is as for restore.
+
+With --sources, it lists each volume and image of the site backups instead, even
+if it was deleted since, with the newest backup that has it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup list /mnt/backup
@@ -45,16 +51,26 @@ warning. STORE is as for restore.
 					return err
 				}
 				for _, b := range backups {
-					all = append(all, listedBackup{name, b})
+					if id == "" || id == b.ID {
+						all = append(all, listedBackup{name, b})
+					}
 				}
 				for _, d := range damage {
 					fmt.Fprintf(g.Err, "warning: %s; it is not listed, and cannot be restored\n", ashlar.Printable(d.Error()))
 				}
 			}
+			switch {
+			case id != "" && len(all) == 0:
+				return failf(ashlar.NotExist, "the store has no backup %s", id)
+			case sources:
+				return g.printBackupSources(all)
+			}
 			return g.printBackups(all)
 		},
 	}
 	so.addFlags(c)
+	c.Flags().BoolVar(&sources, "sources", false, "list the volumes and images in the site backups")
+	c.Flags().StringVar(&id, "backup", "", "list only the backup with this ID")
 	return c
 }
 
@@ -93,6 +109,37 @@ func (g *global) printBackups(all []listedBackup) error {
 			keptAs = job.KeptProtected
 		}
 		t.Add(b.Job, b.ID, b.Name, b.Snapshot.Created.Local().Format(time.DateTime), kind, table.Size(b.Stored), backupNotes(keptAs, b.Archived, b.LacksData()))
+	}
+	g.printTable(t)
+	return nil
+}
+
+// listedSource is a volume or image of a site job, with the newest site backup that has it.
+type listedSource struct {
+	Job    string    `json:"job"`
+	Source string    `json:"source"`
+	Backup string    `json:"backup"`
+	Taken  time.Time `json:"taken"`
+}
+
+// printBackupSources takes the backups of each job oldest first.
+func (g *global) printBackupSources(all []listedBackup) error {
+	newest := map[[2]string]listedSource{}
+	for _, b := range all {
+		for _, m := range b.Members {
+			if m.Backup != "" {
+				newest[[2]string{b.Job, m.Name}] = listedSource{b.Job, m.Name, b.ID, m.Taken}
+			}
+		}
+	}
+	sources := slices.AppendSeq([]listedSource{}, maps.Values(newest))
+	slices.SortFunc(sources, func(a, b listedSource) int { return cmp.Or(cmp.Compare(a.Job, b.Job), cmp.Compare(a.Source, b.Source)) })
+	if g.json {
+		return printJSON(g.Out, sources)
+	}
+	t := table.New("job", "source", "backup", "time")
+	for _, s := range sources {
+		t.Add(s.Job, s.Source, s.Backup, localTime(s.Taken))
 	}
 	g.printTable(t)
 	return nil

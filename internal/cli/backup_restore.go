@@ -26,8 +26,8 @@ exist. For an image, it is the name of a new image. With --local, TARGET is a
 directory or a raw image file on this Linux machine. Run a local restore as root
 to keep owners and devices.
 
-If --path names a file, TARGET may also be a directory that is not empty. If
-TARGET does not exist and has the name of that file, it becomes the file.`
+If --path names a file, TARGET is the path of the restored file. If TARGET is a
+directory or ends with a slash, the file is restored into that directory.`
 
 // backupReadOptions are the flags of the commands that decrypt a backup.
 type backupReadOptions struct {
@@ -97,7 +97,7 @@ func errNeedsSource() error {
 
 func newBackupRestoreCmd(g *global) *cobra.Command {
 	var o backupReadOptions
-	var local, resume, versions bool
+	var local, resume, versions, overwrite, force bool
 	c := &cobra.Command{
 		Use: "restore [STORE] JOB TARGET", Short: "restore a volume, a part of one, or an image from a backup",
 		Long: `Restores a backup of a job, by default the newest. It keeps an
@@ -109,7 +109,7 @@ It also fails if another program changes the target before the restore ends.
 ` + restoreTargetHelp + "\n\n" + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup restore /mnt/backup nightly main:/restored --key-file nightly.key
   ashlar backup restore nightly main:/docs/plan.odt --path /docs/plan.odt --key-file nightly.key
-  ashlar backup restore /mnt/backup nightly out --local --path /etc/hosts --key-file nightly.key`,
+  ashlar backup restore /mnt/backup nightly out/ --local --path /etc/hosts --key-file nightly.key`,
 		Args: args(2, 3),
 		RunE: func(c *cobra.Command, a []string) error {
 			g.limitRestoreMemory()
@@ -124,6 +124,9 @@ It also fails if another program changes the target before the restore ends.
 			if n := src.OmittedObjects(); n > 0 {
 				fmt.Fprintf(g.Err, "warning: the restore omits the old versions, delete markers and unmapped objects of this path (%d); to get them, restore a directory above them with --versions\n", n)
 			}
+			if overwrite {
+				return errors.Join(g.restoreStreamOver(c.Context(), src, a[len(a)-1], force), src.Close())
+			}
 			return errors.Join(g.restoreStream(c.Context(), src, a[len(a)-1], local, stream.RestoreOptions{Resume: resume}), src.Close())
 		},
 	}
@@ -132,6 +135,9 @@ It also fails if another program changes the target before the restore ends.
 	c.Flags().BoolVar(&local, "local", false, "write to this machine instead of a cluster")
 	c.Flags().BoolVar(&versions, "versions", false, "with --path in a bucket, add old versions and unmapped objects")
 	c.Flags().BoolVar(&resume, "resume", false, "continue an interrupted restore")
+	c.Flags().BoolVar(&overwrite, "overwrite", false, "with --path of a file: "+overwriteHelp)
+	c.Flags().BoolVar(&force, "force", false, overwriteForceHelp)
+	c.MarkFlagsMutuallyExclusive("overwrite", "local")
 	return c
 }
 
@@ -155,16 +161,41 @@ type restoreResult struct {
 }
 
 // restoreStream writes a full stream to a target, and prints the result.
-func (g *global) restoreStream(ctx context.Context, src stream.Source, target string, local bool, o stream.RestoreOptions) (err error) {
+func (g *global) restoreStream(ctx context.Context, src stream.Source, target string, local bool, o stream.RestoreOptions) error {
+	result, err := g.writeStream(ctx, src, target, local, o)
+	return g.reportRestore(src.Header(), target, result, err)
+}
+
+// restoreStreamOver is restoreStream for a stream of one file, which replaces the file at the target.
+func (g *global) restoreStreamOver(ctx context.Context, src stream.Source, target string, force bool) error {
+	r, ok := parseRemote(target)
+	if !ok || src.Header().File == "" || strings.HasSuffix(target, "/") {
+		return usagef("--overwrite replaces one file: give that file in the backup with --path, and its VOLUME:/PATH as the target")
+	}
+	p, err := g.planReplacement(ctx, remoteAt(r.volume, r.name), force)
+	if err != nil {
+		return err
+	}
+	result, err := g.writeStream(ctx, src, p.beside.text, false, stream.RestoreOptions{})
+	if err == nil {
+		if err := p.finish(ctx, true); err != nil {
+			return err
+		}
+	}
+	return g.reportRestore(src.Header(), target, result, err)
+}
+
+// writeStream writes a full stream to a target. The result is nil unless the restore has reached the end of the stream.
+func (g *global) writeStream(ctx context.Context, src stream.Source, target string, local bool, o stream.RestoreOptions) (_ *restoreResult, err error) {
 	h := src.Header()
 	volume, dir, inVolume := strings.Cut(target, ":")
 	if !local && h.Name == job.SiteSource {
-		return errNeedsSource()
+		return nil, errNeedsSource()
 	}
 	if !local && h.Image == inVolume {
-		return usagef("the target of a volume is VOLUME:/PATH, and that of an image is [POOL/]NAME; add --local to write to %s on this machine", target)
+		return nil, usagef("the target of a volume is VOLUME:/PATH, and that of an image is [POOL/]NAME; add --local to write to %s on this machine", target)
 	}
-	result := restoreResult{Snapshot: h.To}
+	result := &restoreResult{Snapshot: h.To}
 	bar := newBar(g, "restoring", 0, true)
 	src = stream.Observe(src, func(r *stream.Record) {
 		if r.Kind == stream.Create {
@@ -194,12 +225,19 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 		})
 	}
 	if bar.done(err); err != nil && len(result.Lost) == 0 {
-		return err
+		return nil, err
 	}
 	if slices.ContainsFunc(result.Buckets, func(b buckets.Result) bool { return b.Problem != "" && !b.OriginalExists }) {
 		err = errors.Join(err, errBucketsIncomplete(target))
 	}
-	if g.json {
+	return result, err
+}
+
+// reportRestore prints the result of writeStream, and returns its error.
+func (g *global) reportRestore(h stream.Header, target string, result *restoreResult, err error) error {
+	if result == nil {
+		return err
+	} else if g.json {
 		return errors.Join(err, printJSON(g.Out, result))
 	}
 	g.warnOfRestore(result.Restored)

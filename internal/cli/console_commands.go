@@ -84,10 +84,11 @@ var offers = map[string]offer{
 
 	"backup add":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
 	"backup delete":    {grant: asks, flags: "dependents"},
+	"backup list":      {grant: confides, args: "JOB", flags: "sources backup"},
 	"backup ls":        {grant: confides, args: "JOB", flags: "source backup path key-file recursive"},
 	"backup protect":   {grant: changes},
 	"backup remove":    {grant: destroys},
-	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "source backup path versions key-file resume"},
+	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "source backup path versions key-file resume overwrite"},
 	"backup run":       {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
 	"backup set":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
 	"backup status":    {grant: shows, flags: "uncovered"},
@@ -294,7 +295,7 @@ var offers = map[string]offer{
 
 	"trash empty":   {grant: asks, flags: "since until image volume id"},
 	"trash list":    {grant: confides, flags: "since until images volumes", fixed: map[string]string{"limit": "200"}},
-	"trash restore": {grant: changes, flags: "since until image volume id to all"},
+	"trash restore": {grant: changes, flags: "since until image volume id to all overwrite"},
 	"trash set":     {grant: changes, flags: "keep images"},
 	"trash status":  {grant: shows},
 

@@ -3,17 +3,11 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
-	"path"
-	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 )
 
@@ -191,119 +185,4 @@ func (t *task) planPermissions(ctx context.Context) error {
 		t.run("Set the permissions", "fs chmod", []string{string(mode), r.text}, "recursive", recursive)
 	}
 	return nil
-}
-
-// askRestore restores from one of the hidden answers "snapshot", "backup" and "trash". The last has
-// the ID of an entry, or 0 for all entries at and below the path.
-func (t *task) askRestore(ctx context.Context) (*console.Questions, error) {
-	r, err := t.chosenPath()
-	if err != nil {
-		return nil, err
-	}
-	qs := &console.Questions{Button: "Restore", List: []console.Question{pathQuestion}}
-	for _, key := range []string{"snapshot", "backup", "trash"} {
-		qs.List = append(qs.List, console.Question{Key: key, Control: console.Hidden})
-	}
-	from := "the trash"
-	if name := t.Answers["snapshot"]; name != "" {
-		from = "the snapshot " + name
-	} else if name := t.Answers["backup"]; name != "" {
-		from = "the backup " + name
-	} else if t.Answers["trash"] == "0" {
-		qs.Intro = "Restores the deleted files in " + ashlar.Printable(t.Answers["path"]) + " to their original places. A deleted folder returns as it was when it was deleted. No existing file is replaced."
-		return qs, nil
-	}
-	qs.Intro = "Restores " + ashlar.Printable(t.Answers["path"]) + " from " + from + ". No existing file is replaced."
-	to := console.Question{Key: "to", Label: "Restore as", Control: console.FileName, Required: true, Default: t.Answers["path"], Help: "This is the original path."}
-	if free, err := t.freeName(ctx, r); err != nil {
-		return nil, err
-	} else if free != r {
-		to.Default, to.Help = free.text, "The original path is in use, so the restored copy gets another name."
-	}
-	if t.Answers["backup"] == "" {
-		qs.List = append(qs.List, to)
-		return qs, nil
-	}
-	qs.Intro = strings.TrimSuffix(qs.Intro, ".") + ", unless you continue an interrupted restore."
-	to.Help += " With another name, a single file is restored into a new folder of that name."
-	qs.List = append(qs.List, to, console.Question{
-		Key: "resume", Label: "Continue an interrupted restore to this path", Control: console.Checkbox, OnError: true,
-		Help: "Files below this path can be replaced by their versions in the backup, even if users have saved them since the interruption. You cannot undo this.",
-	})
-	return qs, nil
-}
-
-// freeName returns a path if it is not in use, and otherwise a similar path such as report-restored.pdf.
-func (t *task) freeName(ctx context.Context, r remote) (free remote, err error) {
-	const tries = 100
-	extension := path.Ext(r.name)
-	if extension == path.Base(r.name) || t.Answers["backup"] != "" {
-		extension = ""
-	}
-	err = t.g.at(ctx, r.text, func(v *client.Volume, _ remote) error {
-		free = r
-		for n := 1; n <= tries; n++ {
-			if _, err := v.Lstat(free.name); err != nil { // the restore reports any other error than a missing file
-				break
-			}
-			suffix := "-restored"
-			if n > 1 {
-				suffix += fmt.Sprint("-", n)
-			}
-			free = remoteAt(r.volume, strings.TrimSuffix(r.name, extension)+suffix+extension)
-		}
-		return nil
-	})
-	return free, err
-}
-
-func (t *task) planRestore(ctx context.Context) error {
-	r, err := t.chosenPath()
-	if err != nil {
-		return err
-	}
-	a, to := t.Answers, r
-	if a["to"] != "" {
-		if to, err = t.restoreDestination(ctx, r); err != nil {
-			return err
-		}
-	}
-	moved := map[bool]string{true: to.text}[to != r]
-	switch {
-	case a["snapshot"] != "":
-		t.run("Restore from the snapshot", "snapshot restore", []string{a["snapshot"], path.Join("/", r.name)}, "to", moved)
-	case a["backup"] != "":
-		name, id, _ := strings.Cut(a["backup"], "/")
-		var j *job.Job
-		if err := t.g.admin(func(c *admin.Conn) (err error) { j, err = job.Read(ctx, c, name); return err }); err != nil {
-			return err
-		}
-		t.run("Restore from the backup", "backup restore", []string{name, to.text},
-			"backup", id, "path", path.Join("/", r.name), "source", map[bool]string{true: r.volume + ":"}[j.Site], "key-file", console.HeldKey, "resume", a["resume"])
-	default: // the key of an S3 object need not be a clean path
-		t.run("Restore from the trash", "trash restore", []string{a["path"]}, "id", strings.TrimLeft(a["trash"], "0"), "to", moved)
-	}
-	t.plan.Done, t.plan.PageName = ashlar.Printable(to.text)+" is restored", "Show it"
-	t.plan.Page = console.FilesURL(remoteAt(to.volume, path.Dir(to.name)).text)
-	return nil
-}
-
-func (t *task) restoreDestination(ctx context.Context, original remote) (remote, error) {
-	to, ok := parseRemote(t.Answers["to"])
-	if !ok || !slices.ContainsFunc(t.Status.Volumes, func(v ashlar.VolumeStatus) bool { return v.Name == to.volume }) {
-		return to, wrongf("to", "Enter a volume and a path, such as %s.", original.text)
-	}
-	fromBackup := t.Answers["backup"] != ""
-	if to = remoteAt(to.volume, to.name); to.volume != original.volume && !fromBackup {
-		return to, wrongf("to", "Enter a path in volume %s. Only a backup can be restored to another volume.", original.volume)
-	}
-	switch fi, err := t.lstat(ctx, to); {
-	case err != nil && !errors.Is(err, ashlar.Invalid): // the masters can restore a name that is not UTF-8
-		return to, wrongIf("to", err)
-	case fi == nil || t.Answers["resume"] != "":
-		return to, nil
-	case fromBackup && fi.IsDir():
-		return to, wrongf("resume", "%s already exists. Enter another path, or tick this box if an earlier restore has created it and nobody has saved files in it since.", to.text)
-	}
-	return to, wrongf("to", "%s already exists. Enter another path.", to.text)
 }

@@ -40,7 +40,7 @@ var notOffered = map[string][]string{
 		"image import", "image export", "send", "receive", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
 		"image attach", "image attachments", "image reattach", "image detach",
 		"config diff", "config apply", "config export --output", "metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",
-		"backup keygen", "backup list", "backup find", "backup verify", "backup restore-site", "backup restore --local", "backup run --new-store",
+		"backup keygen", "backup find", "backup verify", "backup restore-site", "backup restore --local", "backup run --new-store",
 		"--secret-key-file", "--password-file", "--secret-file", "--token-file",
 	},
 	"is about the machine that runs it":       {"version", "dns test", "image bench", "lock run", "lock hold", "lock ctdb"},
@@ -52,6 +52,7 @@ var notOffered = map[string][]string{
 	"comes from the backup job": {
 		"backup restore --endpoint", "backup restore --region", "backup restore --virtual-hosted", "backup restore --access-key", "backup restore --ca-file",
 		"backup ls --endpoint", "backup ls --region", "backup ls --virtual-hosted", "backup ls --access-key", "backup ls --ca-file",
+		"backup list --endpoint", "backup list --region", "backup list --virtual-hosted", "backup list --access-key", "backup list --ca-file",
 	},
 	"is the opposite of --data-only":    {"key set --configure"},
 	"would show stored secrets":         {"config export --secrets"},

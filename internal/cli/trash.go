@@ -107,7 +107,7 @@ func (g *global) completeTrashVolumes(c *cobra.Command, a []string, _ string) (n
 func newTrashRestoreCmd(g *global) *cobra.Command {
 	var s trashSelection
 	var to string
-	var all bool
+	var all, overwrite, force bool
 	c := &cobra.Command{
 		Use: "restore [VOLUME:/PATH]", Short: "restore deleted files, an image or a volume",
 		Long: `Restores the deleted files at or below a path, with their owners, modes, times,
@@ -120,10 +120,11 @@ deleted or replaced earlier stay in the trash, and the command lists them. Add
 return except old lock files and SQLite journals. Use --since to leave out older
 deletions.
 
-A restore never overwrites. If a path is in use, its entry stays in the trash,
-unless it is an S3 version, and the command fails. Use --to to choose another
-path. The command also fails if entries were purged or have lost data. Of
-several entries for one path, the newest is restored. To get an older file,
+If a path is in use, its entry stays in the trash, unless it is an S3 version,
+and the command fails. Use --to to choose another path, or --overwrite to
+replace one current file. If --to ends with a slash, a file is restored into
+that directory. The command also fails if entries were purged or have lost data.
+Of several entries for one path, the newest is restored. To get an older file,
 image or volume, add --id with the ID that "ashlar trash list -json" shows.
 
 If a restore is interrupted, run the command again. If it had --to, give the new
@@ -141,6 +142,10 @@ path as the argument instead.
 			case err != nil:
 			case all && len(a) == 0:
 				return usagef("--all applies only to files")
+			case overwrite && (len(a) == 0 || all || to != ""):
+				return usagef("--overwrite puts one file back at its own path, so it excludes --all, --to, --image and --volume")
+			case overwrite:
+				err = restoreDeletedOver(c.Context(), g, &s, a[0], force)
 			case s.image != "":
 				err = restoreDeletedImage(c.Context(), g, s.image, s.id, to)
 			case s.volume != "":
@@ -163,6 +168,8 @@ path as the argument instead.
 	f.Uint64Var(&s.id, "id", 0, "restore the entry with this ID instead of the newest of its name")
 	f.BoolVar(&all, "all", false, "also restore files that were deleted before their directory, and old lock files and journals")
 	f.StringVar(&to, "to", "", "new path in the same volume, or new name of the image or volume")
+	f.BoolVar(&overwrite, "overwrite", false, overwriteHelp)
+	f.BoolVar(&force, "force", false, overwriteForceHelp)
 	return c
 }
 
@@ -200,62 +207,6 @@ func restoreDeletedImage(ctx context.Context, g *global, name string, id uint64,
 		g.sayf("restored image %s (snapshots: %d)", info.Path(), len(info.Snapshots))
 		return nil
 	})
-}
-
-func restoreDeletedFiles(ctx context.Context, g *global, s *trashSelection, arg, to string, all bool) error {
-	f, err := s.filter(arg)
-	if err != nil {
-		return err
-	}
-	if volume, path, ok := strings.Cut(to, ":/"); ok && !strings.Contains(volume, "/") {
-		if to = "/" + path; volume != f.Volume {
-			return usagef("invalid --to: files can be restored only in their own volume %s", f.Volume)
-		}
-	}
-	return g.admin(func(conn *admin.Conn) error {
-		b := newBar(g, "restoring", 0, false)
-		done, err := conn.RestoreTrash(ctx, f, admin.RestoreOptions{To: to, All: all, Progress: b.set})
-		switch b.done(err); {
-		case done.Restored+done.Skipped+done.Earlier+done.Purged+done.Missing > 0 || err == nil:
-		case ashlar.KindOf(err) == ashlar.Exist:
-			return hintf(err, "a restore never overwrites; give a free name with --to")
-		default:
-			return err
-		}
-		if g.json {
-			return cmp.Or(err, printJSON(g.Out, done))
-		}
-		f.Path = cmp.Or(to, f.Path)
-		printTrashRestore(g, f, &done)
-		return err
-	})
-}
-
-func printTrashRestore(g *global, f admin.TrashFilter, done *admin.TrashRestore) {
-	list := func(n uint64, paths []string, reason string) {
-		g.sayf("left %s in the trash, %s:", entriesText(n), reason)
-		for _, path := range paths {
-			g.sayf("  %s:%s", f.Volume, ashlar.Printable(path))
-		}
-		if more := n - uint64(len(paths)); more > 0 {
-			g.sayf("  and %d more, which `ashlar trash list %s` shows", more, shellQuoted(f.String()))
-		}
-	}
-	g.sayf("restored %s", entriesText(done.Restored))
-	if done.Earlier > 0 {
-		list(done.Earlier, done.EarlierPaths, "deleted or replaced earlier")
-		if done.Journals > 0 {
-			g.sayf("an old journal would undo changes of its database, so restore the others by their paths if you need them")
-		} else {
-			g.sayf("to restore them too, if their paths are free: ashlar trash restore %s --all", shellQuoted(f.String()))
-		}
-	}
-	if done.Skipped > 0 {
-		list(done.Skipped, done.SkippedPaths, "because the path is in use")
-		first := done.SkippedPaths[0]
-		g.sayf("a directory counts as in use if more users can enter it than the deleted one")
-		g.sayf("to restore the first under another name: ashlar trash restore %s --to %s", shellQuoted(f.Volume+":"+first), shellQuoted(first+".restored"))
-	}
 }
 
 func newTrashEmptyCmd(g *global) *cobra.Command {

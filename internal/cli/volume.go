@@ -223,6 +223,7 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 		if err != nil {
 			return err
 		}
+		g.onUndo("volume delete", []string{name}) // which refuses a volume that has files
 		g.sayf("created volume %s; mount it with: ashlar mount %s:%s DIR", name, g.mountName(), name)
 		return nil
 	})

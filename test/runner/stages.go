@@ -236,8 +236,8 @@ var longStages = []stage{
 		flags:    "-run=NeverBegunTwice|OldOrNew|Power|Torn", env: "ASHLAR_CRASH_SEEDS=5", longEnv: "ASHLAR_CRASH_SEEDS=50", noRepeat: true,
 	},
 	{
-		name: "backup-peers", subject: "backups to Ashlar's S3 and to SeaweedFS, restored into a new cluster", budget: 2 * time.Minute,
-		packages: "./test/integration/s3", flags: integration + " -run=TestBackupsIn -peers", setup: s3Peers,
+		name: "backup-peers", subject: "backups to Ashlar's S3, to SeaweedFS, and from the console to MinIO with a private CA", budget: 3 * time.Minute,
+		packages: "./test/integration/s3 ./test/integration/console", flags: integration + " -run=TestBackupsIn -peers", setup: s3Peers,
 	},
 	{
 		name: "backup-scale", subject: "an incremental backup among many files, and streams of random snapshots", budget: 2 * time.Minute,

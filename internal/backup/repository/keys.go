@@ -14,6 +14,15 @@ import (
 // Identities are the private keys that decrypt backups.
 type Identities = []age.Identity
 
+// opReadKey is the operation in the errors of ParseIdentities.
+const opReadKey = "read private key"
+
+// IsWrongKey reports whether an error means that a key file has no key, or not the key of a backup.
+func IsWrongKey(err error) bool {
+	e, ok := errors.AsType[*ashlar.Error](err)
+	return ok && e.Op == opReadKey || errors.Is(err, errOtherKey)
+}
+
 // ParseIdentities reads a key file in the format of age-keygen. It ignores other text, such as the title
 // that a password manager adds. Its error does not quote the file.
 func ParseIdentities(text []byte) (Identities, error) {
@@ -26,7 +35,7 @@ func ParseIdentities(text []byte) (Identities, error) {
 			case isComment:
 				commented = append(commented, key...)
 			case err != nil:
-				return nil, ashlar.E("read private key", ashlar.Invalid, "", fmt.Errorf("the key in line %d is incomplete or mistyped; compare it with another copy of the key", i+1))
+				return nil, ashlar.E(opReadKey, ashlar.Invalid, "", fmt.Errorf("the key in line %d is incomplete or mistyped; compare it with another copy of the key", i+1))
 			default:
 				keys = append(keys, key...)
 			}
@@ -39,11 +48,11 @@ func ParseIdentities(text []byte) (Identities, error) {
 	case len(keys) > 0:
 		return keys, nil
 	case strings.Contains(upper, "AGE-SEC"):
-		return nil, ashlar.E("read private key", ashlar.Invalid, "", errors.New("the key is incomplete or mistyped; compare it with another copy of the key"))
+		return nil, ashlar.E(opReadKey, ashlar.Invalid, "", errors.New("the key is incomplete or mistyped; compare it with another copy of the key"))
 	case strings.Contains(upper, "AGE1"):
-		return nil, ashlar.E("read private key", ashlar.Invalid, "", errors.New("expected a line that begins with AGE-SECRET-KEY-; a public key (age1...) cannot decrypt a backup"))
+		return nil, ashlar.E(opReadKey, ashlar.Invalid, "", errors.New("expected a line that begins with AGE-SECRET-KEY-; a public key (age1...) cannot decrypt a backup"))
 	}
-	return nil, ashlar.E("read private key", ashlar.Invalid, "", errors.New("the file has no key; expected a line that begins with AGE-SECRET-KEY-"))
+	return nil, ashlar.E(opReadKey, ashlar.Invalid, "", errors.New("the file has no key; expected a line that begins with AGE-SECRET-KEY-"))
 }
 
 // keyLike matches a word that resembles a private key. A mistake may be in the prefix.

@@ -46,7 +46,7 @@ func (r *Repository) historyOf(ctx context.Context, name string) (*nameHistory, 
 		return nil, err
 	}
 	return nil, cmderr.Hintf(ashlar.E("read the backups of job", ashlar.NotExist, r.job, fmt.Errorf("no site backup contains %s", ashlar.Printable(name))),
-		"write a volume with a colon; `ashlar backup list -json` shows the members")
+		"write a volume with a colon; `ashlar backup list %s --sources` lists the volumes and images", r.job)
 }
 
 // OpenMember returns the repository of a volume or image, and the ID of a backup in it. id names a site

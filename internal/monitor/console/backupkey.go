@@ -16,6 +16,9 @@ const (
 	keyKept = 15 * time.Minute // after its last use
 )
 
+// RejectKey records that a command fails because [HeldKey] is not the key of its backup. The file browser then asks for another.
+func (o *Output) RejectKey() { o.keyRejected = true }
+
 // backupKeys holds at most one private backup key for each login, only in memory.
 type backupKeys struct {
 	mu   sync.Mutex

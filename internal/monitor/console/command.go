@@ -125,6 +125,8 @@ type Output struct {
 	size   int
 	cut    bool
 	undo   []Call // in the order of the changes
+
+	keyRejected bool
 }
 
 // OnUndo records the call that removes something that the command has created. A task that fails runs these calls.

@@ -52,6 +52,9 @@ func FilesURL(dir string) string {
 	return location{volume: volume, dir: path.Join("/", dir)}.url()
 }
 
+// TrashURL returns the address of the deleted files of the directory VOLUME:/PATH.
+func TrashURL(dir string) string { return FilesURL(dir) + "&in=" + inTrash }
+
 func (l location) text() string { return l.volume + ":" + l.dir }
 
 func (l location) at(dir string) location {
@@ -60,7 +63,10 @@ func (l location) at(dir string) location {
 }
 
 func (l location) url() string {
-	q := url.Values{"path": {l.text()}}
+	q := url.Values{}
+	if l.volume != "" {
+		q.Set("path", l.text())
+	}
 	if l.in != inVolume {
 		q.Set("in", l.in)
 	}
@@ -75,7 +81,7 @@ type fileBrowser struct {
 	section
 	Crumbs, Tabs, Pages []link
 	Path, In, Version   string // for the forms of the page
-	Versions            []option
+	Versions            []link
 	Filter, Count       string
 	Sizes               string // the age of the folders' sizes
 	Measure             string // the address that measures the folders for longer
@@ -94,18 +100,33 @@ func (v *visit) browse() any {
 		b.Parts = []part{{Empty: "Files are unavailable while the masters have no leader."}}
 		return b
 	}
+	ctx, cancel := context.WithTimeout(v.r.Context(), listTimeout)
+	defer cancel()
 	if l.volume = cmp.Or(l.volume, v.volumeOfBackup(l.version)); l.volume == "" {
-		b.Crumbs[0].Current, b.Parts = true, []part{v.volumeRows(l)}
-		b.In = l.in
+		v.showVolumes(ctx, b, l)
 		return b
 	}
 	b.navigate(l)
-	ctx, cancel := context.WithTimeout(v.r.Context(), listTimeout)
-	defer cancel()
 	if err := v.showDirectory(ctx, b, l); err != nil {
-		b.Error, b.AsksKey = capital(err.Error()), b.HasKey // the key may belong to another job
+		b.Error = capital(err.Error())
 	}
 	return b
+}
+
+// showVolumes shows the live volumes, or those in the backups.
+func (v *visit) showVolumes(ctx context.Context, b *fileBrowser, l location) {
+	b.Crumbs[0].Current, b.In = true, l.in
+	for _, place := range places {
+		b.Tabs = append(b.Tabs, link{Text: place.Note, URL: location{in: place.Value}.url(), Current: place.Value == l.in})
+	}
+	if l.in != inBackup {
+		b.Parts = []part{v.volumeRows(l)}
+		return
+	}
+	rows, err := v.backedUpRows(ctx, l.version)
+	if b.Parts = []part{rows}; err != nil {
+		b.Error = capital(err.Error())
+	}
 }
 
 // volumeOfBackup returns the volume that the job in JOB/BACKUP backs up, or "" for a site job.
@@ -137,6 +158,9 @@ func (v *visit) volumeRows(l location) part {
 // navigate adds the links to the parent directories, and to the same directory in the other places.
 func (b *fileBrowser) navigate(l location) {
 	b.Path, b.In = quoted(l.text()), l.in
+	if l.in == inBackup { // the volume may exist only there
+		b.Crumbs[0].URL = location{in: inBackup}.url()
+	}
 	b.Crumbs = append(b.Crumbs, link{Text: ashlar.Printable(l.volume), URL: l.at("/").url()})
 	if len(l.dir) <= ashlar.PathMax {
 		dir := ""
@@ -165,7 +189,9 @@ func (v *visit) showDirectory(ctx context.Context, b *fileBrowser, l location) e
 		}
 		l.version = cmp.Or(l.version, versions[0].Value)
 		for _, c := range versions {
-			b.Versions = append(b.Versions, option{c, c.Value == l.version})
+			other := l
+			other.version = c.Value
+			b.Versions = append(b.Versions, link{Text: c.Note, URL: other.url(), Current: c.Value == l.version})
 		}
 		b.Version = l.version
 	}
@@ -184,7 +210,7 @@ func (v *visit) showDirectory(ctx context.Context, b *fileBrowser, l location) e
 	if l.in == inVolume && len(list.dirs) > 0 {
 		b.Sizes = v.addFolderSizes(ctx, l, list)
 	}
-	if l.dir != "/" || l.in == inVolume {
+	if l.dir != "/" || l.in == inVolume || l.in == inBackup {
 		b.Actions = v.folderActions(l, len(list.rows) > 0)
 	}
 	v.showRows(b, l, list)
@@ -213,7 +239,8 @@ func (v *visit) readListing(ctx context.Context, b *fileBrowser, call Call, list
 			list.measure(ctx, path.Base(f.Path), &budget)
 		}
 	}
-	if _, err := v.runNow(ctx, call); err != nil && !stopped {
+	if out, err := v.runNow(ctx, call); err != nil && !stopped {
+		b.AsksKey = out != nil && out.keyRejected
 		return err
 	}
 	if budget <= 0 {
@@ -396,12 +423,12 @@ func (v *visit) taskLink(text, subject, task string, answers ...string) link {
 	return link{Text: text, Label: text + " " + ashlar.Printable(subject), URL: to}
 }
 
-func (v *visit) restoreLink(text string, l location, id uint64) link {
-	answers := []string{"path", l.text(), l.in, l.version}
+func (v *visit) restoreLink(text string, l location, id uint64, isDir bool) link {
+	answers := []string{"path", l.text(), l.in, l.version, "folder", map[bool]string{true: "true"}[isDir]}
 	if l.in == inTrash {
 		answers[3] = fmt.Sprint(id)
 	}
-	return v.taskLink(text, path.Base(l.dir), "restore", answers...)
+	return v.taskLink(text, path.Base(path.Join(l.volume, l.dir)), "restore", answers...)
 }
 
 func (v *visit) fileActions(l location, r *fileRow) []link {
@@ -409,7 +436,7 @@ func (v *visit) fileActions(l location, r *fileRow) []link {
 	case v.denial(taskRights) != "":
 		return nil
 	case l.in != inVolume:
-		return []link{v.restoreLink("Restore", l, r.ID)}
+		return []link{v.restoreLink("Restore", l, r.ID, r.Dir)}
 	case r.Link:
 		return nil
 	case r.Dir:
@@ -422,8 +449,10 @@ func (v *visit) folderActions(l location, hasEntries bool) []link {
 	switch {
 	case v.denial(taskRights) != "" || l.in == inTrash && !hasEntries:
 		return nil
+	case l.in != inVolume && l.dir == "/":
+		return []link{v.restoreLink("Restore this volume", l, 0, true)}
 	case l.in != inVolume:
-		return []link{v.restoreLink("Restore this folder", l, 0)}
+		return []link{v.restoreLink("Restore this folder", l, 0, true)}
 	}
 	return append([]link{
 		v.taskLink("New folder", "in "+l.text(), "folder", "path", l.text()),

@@ -82,7 +82,7 @@ func TestTheFoldersOfASnapshotAreMeasuredForALimitedTime(t *testing.T) {
 			for _, r := range b.Parts[0].Table.Rows {
 				got = append(got, r.Cells[1].Text)
 			}
-			if !slices.Equal(got, want) || (b.Measure != "") != (query == "") || b.Versions[0].Note != "today, one, 7 GiB" {
+			if !slices.Equal(got, want) || (b.Measure != "") != (query == "") || b.Versions[0].Text != "today, one, 7 GiB" {
 				t.Errorf("%q: sizes %q, link %q, versions %v", query, got, b.Measure, b.Versions)
 			}
 		}

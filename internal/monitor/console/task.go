@@ -90,6 +90,13 @@ type Plan struct {
 	Finishing string
 }
 
+// Incomplete is the result of Plan.Finish if the steps have reached only a part of the goal. It replaces the
+// headline. The steps are not undone, and the instructions say how to continue.
+type Incomplete string
+
+// Error implements error.
+func (e Incomplete) Error() string { return string(e) }
+
 // Step is one command of a plan. A step without a command says that something exists already.
 type Step struct {
 	Title string

@@ -21,6 +21,7 @@ type taskRun struct {
 	finished atomic.Int32
 	// The other fields may be read when the job is over.
 	instructions []Instruction
+	incomplete   Incomplete
 	undone       []string // for each step, the command lines that have undone it completely
 }
 
@@ -68,7 +69,7 @@ func (v *visit) prepareStep(call *Call) (string, error) {
 // run runs the steps and checks their outcome. If either fails, it removes what the steps have created.
 func (t *taskRun) run(ctx context.Context, c *Console) error {
 	err := contain(func() error { return t.runSteps(ctx, c) })
-	if err == nil {
+	if err == nil || errors.As(err, &t.incomplete) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
@@ -181,6 +182,9 @@ func (v *visit) showTaskResult(j *job) {
 		r.Headline, r.Links = "The task is not complete. Only the steps marked as done remain in effect.", []link{{Text: "Try again", URL: t.retry}}
 	case over:
 		r.State, r.Tone, r.Headline, r.Instructions = "Done", "good", cmp.Or(t.Done, "The task is complete."), t.instructions
+		if t.incomplete != "" {
+			r.State, r.Tone, r.Headline = "Incomplete", "warn", t.incomplete.Error()
+		}
 		if t.Page != "" {
 			r.Links = []link{{Text: t.PageName, URL: t.Page}}
 		}

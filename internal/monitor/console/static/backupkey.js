@@ -16,7 +16,7 @@ function bech32(prefix, bytes) {
 }
 
 // createKey returns the public key, and the text of the key file.
-export async function createKey() {
+async function createKey() {
   const pair = await crypto.subtle.generateKey('X25519', true, ['deriveBits']);
   const { d, x } = await crypto.subtle.exportKey('jwk', pair.privateKey);
   const decode = text => Uint8Array.from(atob(text.replaceAll('-', '+').replaceAll('_', '/')), letter => letter.charCodeAt(0));
@@ -27,3 +27,39 @@ ${bech32('age-secret-key-', decode(d)).toUpperCase()}
 `;
   return { publicKey, file };
 }
+
+const button = document.querySelector('#create-key'), box = document.querySelector('#new-key');
+const [note, text, download] = ['.note', 'pre', 'a'].map(selector => box.querySelector(selector));
+const field = document.getElementById(button.dataset.field), saved = button.form.saved;
+let shown;
+
+function show(key) {
+  shown = key;
+  field.value = key.publicKey;
+  saved.checked = Boolean(key.saved);
+  note.textContent = 'Save this private key now. It exists only on this page, and no backup can be restored without it.';
+  text.textContent = key.file;
+  download.href = URL.createObjectURL(new Blob([key.file]));
+  box.hidden = false;
+  button.hidden = true; // a second key would replace the one that was saved
+}
+
+button.addEventListener('click', async () => {
+  try {
+    show(await createKey());
+    download.focus();
+  } catch {
+    note.textContent = 'This browser cannot create the key. Run "ashlar backup keygen FILE", and enter the public key that it prints.';
+    box.hidden = false;
+    text.hidden = download.hidden = button.hidden = true;
+  }
+});
+
+// The tabs of the task are separate pages. The browser stores the key only until the next one has loaded.
+document.querySelector('.task > .choice').addEventListener('click', ({ target, ctrlKey, metaKey, shiftKey }) => {
+  if (!target.matches('a') || ctrlKey || metaKey || shiftKey || field.value !== shown?.publicKey) return;
+  sessionStorage.setItem('backup-key', JSON.stringify({ ...shown, saved: saved.checked }));
+});
+const carried = JSON.parse(sessionStorage.getItem('backup-key'));
+sessionStorage.removeItem('backup-key');
+if (carried) show(carried);

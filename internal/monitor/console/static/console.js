@@ -118,24 +118,6 @@ addEventListener('click', async ({ target }) => {
   target.textContent = await navigator.clipboard.writeText(text.textContent).then(() => 'Copied', () => 'Selected');
 });
 
-$('#create-key')?.addEventListener('click', async ({ target }) => {
-  const [note, text, download] = ['.note', 'pre', 'a'].map(selector => $(`#new-key ${selector}`));
-  $('#new-key').hidden = false;
-  try {
-    const { publicKey, file } = await (await import('./backupkey.js')).createKey();
-    document.getElementById(target.dataset.field).value = publicKey;
-    target.form.saved.checked = false;
-    note.textContent = 'Save this private key now. It exists only on this page, and no backup can be restored without it.';
-    text.textContent = file;
-    download.href = URL.createObjectURL(new Blob([file]));
-    download.focus();
-  } catch {
-    note.textContent = 'This browser cannot create the key. Run "ashlar backup keygen FILE", and enter the public key that it prints.';
-    text.hidden = download.hidden = true;
-  }
-  target.hidden = true; // a second key would replace the one that was saved
-});
-
 const reading = document.body.appendChild(Object.assign(document.createElement('div'), { id: 'reading', hidden: true }));
 
 function read(event) {

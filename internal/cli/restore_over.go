@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+// This file puts a file from the trash or a backup in the place of a current file.
+
+const (
+	overwriteHelp      = "replace the current file, which goes to the trash"
+	overwriteForceHelp = "with --overwrite: restore wider permissions, and delete the current file permanently if the trash is off"
+)
+
+// restoredName returns the first path that is usable out of r, report-restored.pdf, report-restored-2.pdf and so on.
+// In the root of a volume, it varies the name of the volume.
+func restoredName(r remote, isDir bool, usable func(remote) bool) remote {
+	const tries = 100
+	extension := path.Ext(r.name)
+	if isDir || extension == path.Base(r.name) {
+		extension = ""
+	}
+	free := r
+	for n := 1; n <= tries && !usable(free); n++ {
+		suffix := "-restored"
+		if n > 1 {
+			suffix += fmt.Sprint("-", n)
+		}
+		if free = remoteAt(r.volume, strings.TrimSuffix(r.name, extension)+suffix+extension); r.name == "." {
+			free = remoteAt(r.volume+suffix, ".")
+		}
+	}
+	return free
+}
+
+// fileReplacement restores a file next to the current one, and then renames it over that file.
+type fileReplacement struct {
+	g       *global
+	force   bool
+	target  remote
+	current fs.FileInfo // nil if the target does not exist
+	beside  remote      // where the caller must restore the file; the target if that does not exist
+}
+
+// planReplacement checks that a restored file may replace a target.
+func (g *global) planReplacement(ctx context.Context, target remote, force bool) (*fileReplacement, error) {
+	p := &fileReplacement{g: g, force: force, target: target}
+	err := g.at(ctx, target.text, func(v *client.Volume, _ remote) (err error) {
+		if p.current, err = v.Lstat(target.name); errors.Is(err, fs.ErrNotExist) {
+			p.beside, err = target, nil
+		} else if err == nil {
+			p.beside = restoredName(target, false, func(r remote) bool { _, err := v.Lstat(r.name); return err != nil })
+		}
+		return err
+	})
+	switch {
+	case err != nil || p.current == nil:
+		return p, err
+	case p.current.IsDir():
+		return nil, usagef("%s is a directory: --overwrite needs the path of the file to replace", target.text)
+	case force:
+		return p, nil
+	}
+	if on, err := g.hasTrash(ctx, target.volume); err != nil || on {
+		return p, err
+	}
+	return nil, cmderr.NeedsForcef(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the current %s would be lost permanently", target.volume, target.text),
+		"to keep that file, restore to another path")
+}
+
+// finish renames the restored file over the target. If that fails, the restored file stays, unless discard is set.
+func (p *fileReplacement) finish(ctx context.Context, discard bool) error {
+	if p.current == nil {
+		return nil
+	}
+	return p.g.at(ctx, p.target.text, func(v *client.Volume, _ remote) error {
+		err := v.ReplaceWithRestored(p.beside.name, p.target.name, p.force)
+		if err == nil {
+			return v.Sync()
+		}
+		widening, widens := errors.AsType[*client.WideningError](err)
+		if discard && widens && v.Remove(p.beside.name) == nil {
+			return explainWidening(p.target.volume, widening)
+		} else if widens {
+			err = failf(ashlar.Conflict, "more users could access it (%s)", widening.Files[0].Change)
+		}
+		return hintf(fmt.Errorf("the file was restored as %s, and has not replaced the current file: %w", ashlar.Printable(p.beside.text), err),
+			"to replace it anyway, run `ashlar fs mv %s %s`", shellQuoted(p.beside.text), shellQuoted(p.target.text))
+	})
+}
