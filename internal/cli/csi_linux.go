@@ -72,7 +72,9 @@ that flag, the rules of an export that contains the volume apply to the path.
 		Example: `  ashlar csi controller --nfs-server 10.0.0.100 --nfs-client 10.0.1.0/24
   ashlar csi controller --cluster k8s.toml --portal 10.0.0.100,10.0.0.101`,
 		Args: args(0, 0), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(c *cobra.Command, _ []string) error { return runCSIController(c.Context(), g, o, portals, servers, clients) },
+		RunE: func(c *cobra.Command, _ []string) error {
+			return runCSIController(c.Context(), g, o, portals, servers, clients)
+		},
 	}
 	o.addFlags(c)
 	c.Flags().StringSliceVar(&portals, "portal", nil, "iSCSI portals for block volumes, as IP[:PORT]")
