@@ -38,6 +38,9 @@ const initiatorTests = "Initiator|Multipath|SCSI"
 // csiTests are the tests of the CSI driver in virtual machines.
 const csiTests = "^TestCSI"
 
+// kubeletTest is the test of package kubernetes that has real nodes.
+const kubeletTest = "^TestKubelet$"
+
 // quickStages are the stages of `make test`.
 var quickStages = []stage{
 	{
@@ -174,8 +177,14 @@ var fullStages = []stage{
 	},
 	{
 		name: "kubernetes", subject: "the CSI driver's chart and image, with a real control plane and sidecars", budget: 10 * time.Minute,
-		packages: "./test/integration/kubernetes", flags: integration, setup: []string{"scripts/deps.sh kubernetes", "scripts/csi-tools.sh"},
+		packages: "./test/integration/kubernetes", flags: integration + " -skip=" + kubeletTest, setup: []string{"scripts/deps.sh kubernetes", "scripts/csi-tools.sh"},
 		exclusive: true, noRepeat: true,
+	},
+	{
+		name: "kubelet", subject: "pods with both kinds of claims, on a real kubelet and containerd in virtual machines", budget: 15 * time.Minute,
+		packages: "./test/integration/kubernetes", flags: integration + " -run=" + kubeletTest, exclusive: true, noRepeat: true,
+		setup: []string{"scripts/deps.sh kubernetes", "scripts/csi-tools.sh", "scripts/deps.sh guests", "scripts/guest.sh kubernetes"},
+		areas: map[string]string{"guests": "", "kubernetes": ""},
 	},
 	{
 		name: "faults", subject: "real processes under fixed faults of processes, networks, disks and clocks", budget: 5 * time.Minute,
