@@ -70,7 +70,7 @@ func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update b
 		Labels: o.Labels, Relabel: update && o.Labels != nil,
 		RepairBytes: o.RepairBandwidth, RepairAfter: uint64(o.RepairAfter.Milliseconds()),
 	}
-	return cmderr.FromRemote(c.wire().Do(ctx, &wire.ChangePool{SetPool: m, Force: o.Force, Provisional: o.Provisional}, nil))
+	return confirmable(c.wire().Do(ctx, &wire.ChangePool{SetPool: m, Force: o.Force, Provisional: o.Provisional}, nil))
 }
 
 // DeletePool deletes a pool. It fails with [ashlar.Busy] if the pool has volumes, images or files, even in

@@ -119,7 +119,7 @@ func (c *Conn) SetTier(ctx context.Context, pool string, o TierOptions) error {
 	if o.Force {
 		return c.changeTier(ctx, "set", pool, &wire.ForceTier{SetTier: m})
 	}
-	return cmderr.FromRemote(c.changeTier(ctx, "set", pool, &m))
+	return confirmable(c.changeTier(ctx, "set", pool, &m))
 }
 
 // FlushTier starts encoding a pool's chunks regardless of their age. Small chunks stay replicated.

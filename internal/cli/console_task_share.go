@@ -355,7 +355,7 @@ func (t *task) planShareAdd(ctx context.Context, f *files, accounts *smbAccounts
 	}
 	on := map[bool]string{true: "true"}
 	t.run("Share the folder", "share add", []string{s.Name, s.Source()},
-		slices.Concat(repeated("to", t.list("clients")), repeated("users", s.Users), []string{"team", on[s.Team], "guest", on[s.Guest], "read-only", on[s.ReadOnly]})...)
+		slices.Concat(repeated("to", t.list("clients")), repeated("users", s.Users), []string{"team", on[s.Team], "force", t.Answers["team"], "guest", on[s.Guest], "read-only", on[s.ReadOnly]})...)
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -23,7 +24,7 @@ func newShareCmd(g *global) *cobra.Command {
 service and to manage its users, see "ashlar smb".`,
 		`  ashlar share add projects main:/projects --users @staff
   ashlar share list`,
-		newShareAddCmd(g), g.weakens(newShareSetCmd(g)), newShareListCmd(g), newShareRemoveCmd(g), g.weakens(newShareImportCmd(g)))
+		g.weakens(newShareAddCmd(g)), g.weakens(newShareSetCmd(g)), newShareListCmd(g), newShareRemoveCmd(g), g.weakens(newShareImportCmd(g)))
 }
 
 // shareFlags are the flags of "share add" and "share set".
@@ -208,6 +209,13 @@ func (o *shareFlags) store(ctx context.Context, f *files, change *shareChange) e
 		return taken(old)
 	}
 	if err := change.check(ctx, f, false, o.skipCheck || old != nil); err != nil {
+		return err
+	}
+	var effects weakening.Effects
+	if change.grants {
+		effects.Addf("the users of share %s get access to all files in %s, whoever owns them", s.Name, s.Source())
+	}
+	if err := change.g.confirm(effects); err != nil {
 		return err
 	}
 	if err := change.prepare(ctx); err != nil {

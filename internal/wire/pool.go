@@ -121,3 +121,7 @@ func (r Redundancy) Reduction(next Redundancy) string {
 	}
 	return strings.Join(effects, ", and ")
 }
+
+// NeedsForce ends the text of a refusal that the request's Force would override. Only the text and the kind of
+// an error cross the network.
+const NeedsForce = "; to allow that, add --force"

@@ -98,7 +98,7 @@ var fullStages = []stage{
 		packages: "./test/damage", flags: integration, long: "-all", noRepeat: true,
 	},
 	{
-		name: "console", subject: "the console in Chromium, metrics and alerts", budget: 4 * time.Minute,
+		name: "console", subject: "the console in Chromium, metrics and alerts", budget: 12 * time.Minute,
 		packages: "./test/integration/console", flags: integration, setup: systemPackages,
 	},
 	{

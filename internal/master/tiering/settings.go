@@ -9,7 +9,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
-	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -98,7 +97,7 @@ func (c *Cluster) checkRedundancy(next *placement.Tier) error {
 	}
 	fewer := func(what string, before, after int) error {
 		return refuse("set the tier of pool", ashlar.Invalid, stored.Name,
-			"the number of %ss that the pool's idle data can lose at once would drop from %d to %d"+cmderr.RemoteNeedsForce, what, before, after)
+			"the number of %ss that the pool's idle data can lose at once would drop from %d to %d"+wire.NeedsForce, what, before, after)
 	}
 	if next.Code.Parity < old.Parity {
 		return fewer("drive", int(old.Parity), int(next.Code.Parity))

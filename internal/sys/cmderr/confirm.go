@@ -1,7 +1,6 @@
 package cmderr
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -41,25 +40,3 @@ func NeedsForcef(err error, format string, a ...any) error {
 	}
 	return &Unconfirmed{err, fmt.Sprintf(format, ashlar.PrintableArgs(a)...), []string{"force"}}
 }
-
-// RemoteNeedsForce ends the text of a master's refusal that --force overrides, because only text and kind cross the network.
-const RemoteNeedsForce = "; to allow that, add --force"
-
-// FromRemote converts an error that ends with [RemoteNeedsForce] to [Unconfirmed]. It returns other errors unchanged.
-func FromRemote(err error) error {
-	if err == nil || errors.As(err, new(*Unconfirmed)) {
-		return err
-	}
-	if text, ok := strings.CutSuffix(err.Error(), RemoteNeedsForce); ok {
-		return NeedsForce(reworded{text, err})
-	}
-	return err
-}
-
-type reworded struct {
-	text string
-	err  error
-}
-
-func (r reworded) Error() string { return r.text }
-func (r reworded) Unwrap() error { return r.err }

@@ -99,7 +99,7 @@ func firstNode(t *testing.T) *cluster {
 		t.Skip("make test-long STAGE=guests-long runs this test")
 	}
 	c := &cluster{Fixture: harness.NewFixture(t)}
-	c.Ashlar("install", "--name", "n1", "--masters", "n1="+Host+":9500", "--replicas", "2",
+	c.Ashlar("install", "--name", "n1", "--masters", "n1="+Host+":9500", "--replicas", "2", "--keep-secret",
 		"--disk", filepath.Join(c.Dir, "disk"), "--data", filepath.Join(c.Dir, "data"), "--dir", c.Dir)
 	n1, err := harness.StartProcess(exec.Command(c.Binary, "serve", "--config", filepath.Join(c.Dir, "ashlar.toml")), filepath.Join(c.Dir, "n1.log"))
 	c.Check(err)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -75,7 +74,7 @@ func ChangePool(tx Tx, m *wire.ChangePool) error {
 	}
 	if ok {
 		if effect := before.Reduction(p.redundancy()); effect != "" && !m.Force && inUse(tx, p.ID) {
-			return fail("set pool", ashlar.Busy, m.Name, effect+cmderr.RemoteNeedsForce)
+			return fail("set pool", ashlar.Busy, m.Name, effect+wire.NeedsForce)
 		}
 	} else {
 		if len(v.Pools) >= wire.PoolsMax {
