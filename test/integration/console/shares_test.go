@@ -285,7 +285,7 @@ func failedExport(o *office) {
 }
 
 func prefilledQuota(o *office) {
-	o.sh("ashlar volume create small; ashlar share add small small:/ --team --users alice; ashlar quota set small:/ --bytes 1MiB")
+	o.sh("ashlar volume create small; ashlar share add small small:/ --team --users alice --force; ashlar quota set small:/ --bytes 1MiB")
 	o.Open(o.base + "/run/quota/set?arg1=small:/")
 	o.Await(`document.querySelector("[name='--bytes']").value === "1MiB"`)
 	o.fill("[name='--user']", "alice", "[name='--inodes']", "50")
