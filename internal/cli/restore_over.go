@@ -93,6 +93,6 @@ func (p *fileReplacement) finish(ctx context.Context, discard bool) error {
 			err = failf(ashlar.Conflict, "more users could access it (%s)", widening.Files[0].Change)
 		}
 		return hintf(fmt.Errorf("the file was restored as %s, and has not replaced the current file: %w", ashlar.Printable(p.beside.text), err),
-			"to replace it anyway, run `ashlar fs mv %s %s`", shellQuoted(p.beside.text), shellQuoted(p.target.text))
+			"to copy its contents into the current file, run `ashlar fs snapshot --replace %s %s`", shellQuoted(p.beside.text), shellQuoted(p.target.text))
 	})
 }
