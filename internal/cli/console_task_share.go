@@ -342,6 +342,9 @@ func (t *task) planShareAdd(ctx context.Context, f *files, accounts *smbAccounts
 	if old != nil && len(changedSettings(shareSettings(old), shareSettings(s))) > 0 {
 		return wrongf("name", "A share named %s exists with other settings. Enter another name, or edit that share under Exports and shares.", s.Name)
 	}
+	if !prepares && hasTeam && old == nil {
+		return wrongf("team", "The folder belongs to a team, and this share's users would get access to all its files. Tick this box, or choose another folder.")
+	}
 	if !prepares {
 		if err := accounts.checkAccess(ctx, dir, nil, s); isUnusable(err) {
 			return wrongf("team", "The folder exists, and %s. Tick this box, or choose another folder.", printableError(err))

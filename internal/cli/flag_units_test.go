@@ -23,6 +23,7 @@ var unitsReadByCommand = []string{
 	"backup add b i /d --bandwidth=SIZE", "backup set b --bandwidth=SIZE",
 	"events --since=TIME",
 	"image bench i --block-size=SIZE", "image bench i --span=SIZE", "image create i --size=SIZE", "image resize i SIZE", "image limit i --bandwidth=SIZE",
+	"image import - i --format raw --size=SIZE",
 	"key create k --admin --expires=TIME", "key set k --expires=TIME",
 	"lock hold l --timeout=TIME", "lock run l --timeout=TIME -- true",
 	"pool create p --repair-bandwidth=SIZE", "pool set p --repair-bandwidth=SIZE",

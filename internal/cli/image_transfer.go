@@ -325,7 +325,7 @@ be open for writing. You can also resume an incremental import.
 	}
 	c.Flags().StringVar(&format, "format", "auto", "format of FILE: auto (from its name), raw, diff, or a disk format such as qcow2, which FILE is checked against")
 	c.Flags().StringVar(&compression, "compression", "", "compression of FILE: gzip, xz, zstd or bzip2 (default: from its name)")
-	c.Flags().StringVar(&length, "size", "", "exact size of a raw disk on standard input")
+	c.Flags().StringVar(&length, "size", "", "exact size of the disk on standard input; needs --format raw")
 	c.Flags().Uint32Var(&block, "block-size", 512, "logical block size in bytes: 512 or 4096")
 	return c
 }

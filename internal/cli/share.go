@@ -212,7 +212,7 @@ func (o *shareFlags) store(ctx context.Context, f *files, change *shareChange) e
 		return err
 	}
 	var effects weakening.Effects
-	if change.grants {
+	if change.grants || old == nil && s.Team && change.dir.Exists() { // the directory may belong to a team with other users
 		effects.Addf("the users of share %s get access to all files in %s, whoever owns them", s.Name, s.Source())
 	}
 	if err := change.g.confirm(effects); err != nil {

@@ -113,6 +113,9 @@ func lostAccess(was, now *admin.Share) (e weakening.Effects) {
 	if len(lost) > 0 {
 		e.Noticef("share %s no longer admits %s, and closes their open files", was.Name, strings.Join(lost, ", "))
 	}
+	if now.ReadOnly && !was.ReadOnly {
+		e.Noticef("the users of share %s can no longer write to it", was.Name)
+	}
 	return e
 }
 

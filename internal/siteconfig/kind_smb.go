@@ -210,7 +210,12 @@ func (r *review) needTeamDirectory(ctx context.Context, want, have *admin.Share)
 	if err != nil {
 		return err
 	}
-	if has, err := dir.HasTeam(ctx); has || err != nil || have != nil { // weakening.Share reports an update
+	shares, err := admin.ReadShares(ctx, r.live.docs)
+	if err != nil {
+		return err
+	}
+	inUse := slices.ContainsFunc(shares, func(s admin.Share) bool { return s.Team && s.Source() == want.Source() })
+	if has, err := dir.HasTeam(ctx); has && !inUse || err != nil || have != nil { // weakening.Share reports an update
 		return err
 	}
 	return r.risky("the share's users get access to all files in " + directory{want.Volume, want.Path}.String() + ", whoever owns them")

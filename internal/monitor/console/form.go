@@ -318,7 +318,7 @@ func (v *visit) run(f *form) (*job, error) {
 	if f.Consequence != "" && !f.sure {
 		return nil, errors.New("nothing was done: tick the box to confirm that this " + f.Consequence)
 	}
-	return v.start(f.Command, f.call, f.Back)
+	return v.start(f.Command, f.call, f.Back, nil)
 }
 
 // confirm asks the masters whether the visitor still may: this node may not have heard the latest.

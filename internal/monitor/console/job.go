@@ -30,6 +30,7 @@ type job struct {
 	sawFiles    bool          // its output may name files
 	task        *taskRun      // nil for a single command
 	call        Call          // of a single command; after its end, only while it awaits a confirmation
+	askedAgain  time.Time     // when it has repeated a question whose effect had changed
 	submission  string        // see visit.once
 	done        chan struct{} // then out and err may be read
 	out         Output
@@ -122,8 +123,8 @@ func (c *Console) runCommand(ctx context.Context, call Call, text string, out *O
 	return err
 }
 
-// start runs a single command as a job.
-func (v *visit) start(command *Command, call Call, back string) (*job, error) {
+// start runs a single command as a job. If the call confirms a question, asked is the job that has asked it.
+func (v *visit) start(command *Command, call Call, back string, asked *job) (*job, error) {
 	if command.Effect != Reads {
 		if err := v.confirm(command); err != nil {
 			return nil, fmt.Errorf("nothing was done: %w", err)
@@ -135,12 +136,36 @@ func (v *visit) start(command *Command, call Call, back string) (*job, error) {
 	}
 	j, c := &job{title: command.Name, text: text, back: back, rights: command}, v.Console
 	return j, v.launch(j, func(ctx context.Context) error {
+		if asked != nil && time.Since(asked.askedAgain) > freshQuestion {
+			if same, err := c.askAgain(ctx, asked, j); !same {
+				return err
+			}
+		}
 		err := c.runCommand(ctx, call, text, &j.out)
 		if questionOf(err) != nil {
 			j.call = call
 		}
 		return err
 	})
+}
+
+// freshQuestion is how long a repeated question can be confirmed without a further check. On a busy volume,
+// the figures in a question change all the time.
+const freshQuestion = time.Minute
+
+// askAgain repeats the call that has asked a question, and reports whether it asks the same again. If not,
+// the repeated call's outcome becomes that of j.
+func (c *Console) askAgain(ctx context.Context, asked, j *job) (same bool, _ error) {
+	var out Output
+	err := c.runCommand(ctx, asked.call, asked.text, &out)
+	now, was := questionOf(err), asked.question()
+	if now != nil && now.Text == was.Text && now.Confirm.Advice == was.Confirm.Advice && out.text() == asked.out.text() {
+		return true, nil
+	}
+	if j.out = out; now != nil {
+		j.call, j.askedAgain = asked.call, time.Now()
+	}
+	return false, err
 }
 
 // commandLine returns a call as the event log has it.

@@ -197,6 +197,10 @@ var pages = []*page{
 			each:    []action{{"Edit", "export set: {directory} --to={to}"}, {"Remove", "export remove: {directory} --to={to}"}},
 		},
 		{
+			title: "Exports of Kubernetes volumes", command: "export published list", every: seldom, empty: "No shared volume is attached to a Kubernetes node.",
+			each: []action{{"Remove", "export published remove: {directory} --node={node}"}},
+		},
+		{
 			title: "SMB shares", command: "share list", every: seldom, empty: "Nothing is shared. A share serves a directory to Windows and Macs.",
 			actions: []action{{"New share", "share add"}, {"Import", "share import"}}, each: []action{{"Edit", "share set: {name}"}, {"Remove", "share remove: {name}"}},
 		},

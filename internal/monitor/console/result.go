@@ -81,6 +81,9 @@ func (v *visit) explainFailure(r *result, j *job) {
 		return
 	}
 	r.Title, r.Tone = "Needs your confirmation", "warn"
+	if !j.askedAgain.IsZero() {
+		r.Note = "The effect has changed since you were asked."
+	}
 	r.Explanation = explained(strings.TrimSpace(strings.ReplaceAll(q.Text, "\n  ", "\n• ")+"\n"+q.Confirm.Advice), j.rights.fields())
 	r.Confirm = &link{Text: "Confirm " + j.title, URL: "/result/" + j.id}
 	if text, err := v.commandLine(v.confirmed(j)); err == nil {
@@ -109,7 +112,7 @@ func (v *visit) submitConfirmation() {
 		v.refuse(http.StatusConflict, "This command has not asked for a confirmation.")
 		return
 	}
-	j, err := v.once(asked.id, func() (*job, error) { return v.start(asked.rights, v.confirmed(asked), asked.back) })
+	j, err := v.once(asked.id, func() (*job, error) { return v.start(asked.rights, v.confirmed(asked), asked.back, asked) })
 	if err != nil {
 		v.refuse(http.StatusUnprocessableEntity, err.Error())
 		return

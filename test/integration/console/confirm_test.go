@@ -144,7 +144,15 @@ func TestARollbackAndADeletionAskOnce(t *testing.T) {
 	u.confirm("lost permanently")
 	c.Ashlar("fs", "rm", "main:/new")
 	u.form("trash empty", "arg1=main")
-	u.confirm("permanently deletes")
+	u.asked("permanently deletes")
+	c.Ashlar("fs", "rm", "main:/old")
+	u.Follow("#confirm")
+	u.Sees("#result .note", "The effect has changed")
+	if out := c.Ashlar("trash", "list", "main"); !strings.Contains(out, "/old") {
+		t.Errorf("the trash has lost an entry that the question has not counted:\n%s", out)
+	}
+	u.Follow("#confirm")
+	u.Sees("#result .state", "Done")
 	if out := c.Ashlar("snapshot", "list", "main") + c.Ashlar("trash", "list", "main"); strings.Contains(out, "main@monday") || strings.Contains(out, "/new") {
 		t.Errorf("the snapshots and the trash are\n%s", out)
 	}
