@@ -105,7 +105,7 @@ func (r *restore) run(ctx context.Context) error {
 	if len(r.result.Missing) > 0 && !r.options.AcceptLoss {
 		return r.failure(fmt.Sprintf("schedules and backup jobs were not added; remove the causes named above and run the command again, "+
 			"or add --accept-loss to finish without this data; to restore a lost file elsewhere, run "+
-			"`ashlar backup restore STORE %s VOLUME:/NEWDIR --source VOLUME: --path PATH --backup %s --key-file FILE`; "+
+			"`ashlar backup restore STORE %s VOLUME:/NEWDIR/ --source VOLUME: --path PATH --backup %s --key-file FILE`; "+
 			"if the store stays damaged, try an earlier --backup", r.options.Repository.Job(), r.Backup))
 	}
 	if r.options.NoJobs {
