@@ -170,6 +170,9 @@ func runBucketCreate(ctx context.Context, g *global, a *admin.Conn, name string,
 
 // confirmNewBucket refuses a bucket with a long lock, or one that hides objects of another bucket, unless it is forced.
 func (g *global) confirmNewBucket(ctx context.Context, a *admin.Conn, name string, o admin.BucketOptions) error {
+	if err := o.Check(name); err != nil {
+		return err
+	}
 	others, err := a.Buckets(ctx)
 	if err != nil || slices.ContainsFunc(others, func(b admin.BucketInfo) bool { return b.Name == name }) { // the creation refuses a taken name
 		return err
