@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,6 +30,27 @@ var publishedSecret = regexp.MustCompile(`^[A-Z2-7]{26,64}$`)
 // Export returns the export that the gateways serve.
 func (p *PublishedDirectory) Export() Export {
 	return Export{Volume: p.Volume, Path: p.Path, Mount: rooted(p.Secret + p.Path), Rules: p.Rules}
+}
+
+// ExposedBy reports whether an export gives the directory to programs at the publication's addresses, without its secret.
+func (p *PublishedDirectory) ExposedBy(e *Export) bool {
+	if inner := p.Export(); !e.Contains(&inner) && e.Source() != inner.Source() {
+		return false
+	}
+	return slices.ContainsFunc(e.Rules, func(open ExportRule) bool {
+		needsKey := !open.TakesSec(SecSys) || !open.TakesXprtsec(XprtsecNone) && !open.TakesXprtsec(XprtsecTLS)
+		return !needsKey && slices.ContainsFunc(p.Rules, func(nodes ExportRule) bool { return rulesOverlap(open.To, nodes.To) })
+	})
+}
+
+// rulesOverlap reports whether an address matches two rules. Of two networks that overlap, one contains the other.
+func rulesOverlap(a, b string) bool {
+	contains := func(outer, inner string) bool {
+		text, _, _ := strings.Cut(inner, "/")
+		addr, err := netip.ParseAddr(text)
+		return outer == AllAddresses || err == nil && addressMatches(outer, addr)
+	}
+	return contains(a, b) || contains(b, a)
 }
 
 // check validates a publication and normalizes it.

@@ -29,3 +29,24 @@ func FuzzPublishedDirectory(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyAnExportThatPodsCanUseExposesAPublication(t *testing.T) {
+	p := PublishedDirectory{Volume: "k", Path: "/csi/a/data", Rules: []ExportRule{{To: "10.0.1.0/24"}}}
+	for _, c := range []struct {
+		path    string
+		rule    ExportRule
+		exposed bool
+	}{
+		{"/", ExportRule{To: "10.0.0.0/8"}, true},
+		{"/csi/a/data", ExportRule{To: "10.0.1.7"}, true},
+		{"/csi", ExportRule{To: "ALL", Xprtsec: "tls"}, true},
+		{"/", ExportRule{To: "10.0.2.0/24"}, false},
+		{"/csi/b", ExportRule{To: "ALL"}, false},
+		{"/", ExportRule{To: "ALL", Sec: "krb5p"}, false},
+		{"/", ExportRule{To: "ALL", Xprtsec: "mtls"}, false},
+	} {
+		if got := p.ExposedBy(&Export{Volume: "k", Path: c.path, Rules: []ExportRule{c.rule}}); got != c.exposed {
+			t.Errorf("%s, %+v: got %v", c.path, c.rule, got)
+		}
+	}
+}

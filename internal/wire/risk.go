@@ -72,6 +72,7 @@ const (
 	RiskBackupJobDamaged  = "backup_damaged"
 	RiskGatewaySilent     = "gateway_silent"
 	RiskSourceMissing     = "source_missing"
+	RiskClaimsExposed     = "claims_exposed"
 	RiskGatewayMissing    = "gateway_missing"
 	RiskGatewaysNone      = "gateways_none"
 	RiskGatewaysNoSpare   = "gateways_no_spare"

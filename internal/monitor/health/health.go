@@ -62,7 +62,7 @@ type check func(context.Context, *admin.Conn, *Report) ([]wire.Risk, error)
 func Complete(ctx context.Context, c *admin.Conn, st *wire.Status) *Report {
 	r := &Report{Status: st}
 	adviseRemoval(st)
-	for _, part := range []check{checkSchedules, checkBackupJobs, checkGateways, checkUnserved, checkSources, checkAddresses, checkSMB, checkS3, checkKeys, checkEncryption, checkAlerts} {
+	for _, part := range []check{checkSchedules, checkBackupJobs, checkGateways, checkUnserved, checkSources, checkPublished, checkAddresses, checkSMB, checkS3, checkKeys, checkEncryption, checkAlerts} {
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
 		risks, err := part(ctx, c, r)
 		cancel()

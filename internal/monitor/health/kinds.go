@@ -88,6 +88,7 @@ var runbooks = map[string]string{
 	wire.RiskGatewayCheck:      "operations/addresses.md#your-own-checks-and-programs-that-are-told",
 	wire.RiskAddressHomeless:   "operations/addresses.md#who-gets-which",
 	wire.RiskSourceMissing:     "troubleshoot/problems.md#source_missing",
+	wire.RiskClaimsExposed:     "troubleshoot/problems.md#claims_exposed",
 	wire.RiskSMB:               "operations/smb.md",
 	wire.RiskS3:                "troubleshoot/problems.md#s3",
 	wire.RiskKeyExpiring:       "troubleshoot/problems.md#key_expiring",
