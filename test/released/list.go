@@ -159,6 +159,9 @@ func (c *Cluster) answers(ctx context.Context) (lines []string, err error) {
 	if c.hasLimits(ctx) {
 		asked = slices.Concat(asked, askedWithLimits)
 	}
+	if _, err := c.Run(ctx, "fs", "stat", "small:/sales"); err == nil { // the directory of a team share and a publication
+		asked = slices.Concat(asked, []string{"export published list", "fs stat small:/sales"})
+	}
 	for _, a := range asked {
 		v, err := c.ask(ctx, a)
 		if err != nil {

@@ -7,6 +7,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/released"
@@ -63,7 +66,28 @@ func (c *making) services(ctx context.Context) error {
 	if c.has("smb user add --create-account") { // SMB stays disabled, so the machine gets no account
 		lines = append(lines, "smb user add carol --create-account --password-file "+pass)
 	}
-	return c.commands(ctx, lines...)
+	if c.has("share add --team") {
+		lines = append(lines, "share add sales small:/sales --team --users carol")
+	}
+	if err := c.commands(ctx, lines...); err != nil || !c.has("export published list") {
+		return err
+	}
+	return c.publish(ctx)
+}
+
+// publish stores a published directory, which no command can create.
+func (c *making) publish(ctx context.Context) error {
+	conf, err := client.LoadConfig(c.Key("ops"))
+	if err != nil {
+		return err
+	}
+	s, err := client.DialConfig(ctx, conf)
+	if err != nil {
+		return err
+	}
+	rules := []admin.ExportRule{{To: "203.0.113.0/24", Squash: admin.SquashNone, UID: ashlar.Nobody, GID: ashlar.Nobody}}
+	_, err = admin.PublishDirectory(ctx, s, admin.PublishedDirectory{Volume: "small", Path: "/sales", Client: "worker1", Rules: rules})
+	return errors.Join(err, s.Close(ctx))
 }
 
 // tenant returns a client of NFS that has a file open and locked.
