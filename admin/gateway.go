@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -130,4 +131,25 @@ func (c *Conn) askGateway(ctx context.Context, g *Gateway, m, reply wire.Message
 	ctx, cancel := context.WithTimeout(ctx, gatewayTimeout)
 	defer cancel()
 	return c.wire().Ask(ctx, g.Addr, m, reply)
+}
+
+// AllTargetSessions is like [Conn.TargetSessions], but fails with [ashlar.Busy] if a gateway does not respond and
+// still has its lock, because that gateway may serve initiators.
+func (c *Conn) AllTargetSessions(ctx context.Context) (all []ashlar.TargetSession, err error) {
+	gateways, err := c.GatewayInfos(ctx)
+	if err != nil {
+		return nil, err
+	}
+	locks, err := c.Locks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range gateways {
+		if !g.Answers && slices.ContainsFunc(locks, func(l ashlar.LockStatus) bool { return l.Name == state.GatewayLocks+g.Name }) {
+			text := fmt.Sprintf("cannot check for logged-in initiators: gateway %s does not respond, but may still serve them", g.Name)
+			return nil, cmderr.NeedsForcef(reworded{text, ashlar.Busy}, "check that this machine can reach %s, and try again", g.Addr)
+		}
+		all = append(all, g.Sessions...)
+	}
+	return all, nil
 }

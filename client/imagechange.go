@@ -220,11 +220,11 @@ func (c *Client) deleteImage(ctx context.Context, name string, snapshots, trash 
 		return err
 	}
 	return c.discardFromImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
-		if len(r.Snapshots) > 0 && !snapshots {
-			return ashlar.E("delete image", ashlar.NotEmpty, n.String(), fmt.Errorf("the image has %d snapshots", len(r.Snapshots)))
-		}
 		if err := c.notServed(ctx, "delete image", n); err != nil {
 			return err
+		}
+		if len(r.Snapshots) > 0 && !snapshots {
+			return ashlar.E("delete image", ashlar.NotEmpty, n.String(), fmt.Errorf("the image has %d snapshots", len(r.Snapshots)))
 		}
 		l, err := c.ownImage(ctx, r.UUID, n.String(), false)
 		if err != nil {

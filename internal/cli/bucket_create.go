@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"path"
@@ -168,7 +169,7 @@ func runBucketCreate(ctx context.Context, g *global, a *admin.Conn, name string,
 	return nil
 }
 
-// confirmNewBucket refuses a bucket with a long lock, or one that hides objects of another bucket, unless it is forced.
+// confirmNewBucket needs --force for a long lock, and to hide the objects of another bucket.
 func (g *global) confirmNewBucket(ctx context.Context, a *admin.Conn, name string, o admin.BucketOptions) error {
 	if err := o.Check(name); err != nil {
 		return err
@@ -182,7 +183,13 @@ func (g *global) confirmNewBucket(ctx context.Context, a *admin.Conn, name strin
 		return err
 	}
 	b := &admin.BucketInfo{Bucket: admin.Bucket{Name: name}, ObjectLock: o.ObjectLock, Retention: o.Retention}
-	return g.confirm(append(hidden, weakening.ObjectLock(&admin.BucketInfo{}, b)...))
+	if err := g.confirm(append(hidden, weakening.ObjectLock(&admin.BucketInfo{}, b)...)); err != nil {
+		return err
+	}
+	for _, e := range hidden {
+		fmt.Fprintln(g.Err, "ashlar: warning:", e.Text)
+	}
+	return nil
 }
 
 // hiddenObjects returns the effect of a new bucket in a directory on the other buckets.

@@ -159,7 +159,7 @@ var offers = map[string]offer{
 	"fs chown":    {grant: changes, flags: "recursive", silent: true},
 	"fs ls":       {grant: confides, flags: "snapshot"},
 	"fs mkdir":    {grant: changes, flags: "parents owner mode", silent: true},
-	"fs rm":       {grant: takes("deletes the files, which only the trash can bring back"), flags: "recursive only-dir", silent: true},
+	"fs rm":       {grant: asks, flags: "recursive only-dir", silent: true},
 	"fs snapshot": {grant: changes, flags: "replace", silent: true},
 
 	"gateway drain":   {grant: operates},

@@ -124,7 +124,9 @@ func readExports(ctx context.Context, docs ashlar.DocumentReader) ([]admin.Expor
 
 // confirmedExports returns a store in which weakening an export needs --force.
 func (g *global) confirmedExports(docs ashlar.DocumentStore) ashlar.DocumentStore {
-	return checked(docs, readExports, func(was, now []admin.Export) error { return g.confirm(weakening.Exports(was, now)) })
+	return checked(docs, readExports, func(was, now []admin.Export) error {
+		return g.confirm(append(weakening.Exports(was, now), weakening.ReadOnlyExports(was, now)...))
+	})
 }
 
 // checkRulesKept fails if adding exports has changed a mount path, or a rule for the same clients.

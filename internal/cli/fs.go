@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/tools/copytree"
 )
 
@@ -392,6 +394,9 @@ it is off. Scheduled clones are deleted permanently.
   ashlar fs rm -r main:/build main:/tmp`,
 		Args: args(1, -1),
 		RunE: func(c *cobra.Command, a []string) error {
+			if err := o.confirm(c.Context(), g, a); err != nil {
+				return err
+			}
 			for _, arg := range a {
 				err := g.at(c.Context(), arg, func(v *client.Volume, r remote) error { return o.remove(v, r) })
 				if err != nil {
@@ -402,9 +407,45 @@ it is off. Scheduled clones are deleted permanently.
 		},
 	}
 	c.Flags().BoolVarP(&o.recursive, "recursive", "r", false, "remove directories and their contents")
-	c.Flags().BoolVarP(&o.force, "force", "f", false, "ignore paths that do not exist")
+	c.Flags().BoolVarP(&o.force, "force", "f", false, "ignore paths that do not exist, and remove files that iSCSI hosts use")
 	c.Flags().BoolVar(&o.onlyDir, "only-dir", false, "refuse a path that is not a directory, as rmdir does")
 	return c
+}
+
+// confirm refuses to remove the file of a LUN that a host uses, unless the command has --force.
+func (o rmOptions) confirm(ctx context.Context, g *global, paths []string) error {
+	if o.force || o.onlyDir && !o.recursive {
+		return nil
+	}
+	_, usual, err := g.clientConfig()
+	if err != nil {
+		return err
+	}
+	var effects weakening.Effects
+	var removed []lunSelector
+	for _, arg := range paths {
+		r, err := needRemote(arg)
+		if err != nil {
+			return err
+		}
+		r.volume = cmp.Or(r.volume, usual)
+		removed = append(removed, lunsBelow(r))
+		if !g.asks() {
+			continue
+		}
+		kept, err := g.hasTrash(ctx, r.volume)
+		if err != nil {
+			return err
+		}
+		effects.Noticef("%s %s", r.text, map[bool]string{true: "goes to the trash", false: "is deleted permanently, because the trash is off"}[kept])
+	}
+	hosts, err := g.lunEffects(ctx, func(source string) bool {
+		return slices.ContainsFunc(removed, func(selects lunSelector) bool { return selects(source) })
+	}, lunFails)
+	if err != nil {
+		return err
+	}
+	return g.confirm(append(effects, hosts...))
 }
 
 func (o rmOptions) remove(v *client.Volume, r remote) error {

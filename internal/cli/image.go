@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -294,24 +295,10 @@ Shrinking fails while Kubernetes has the image attached.
 
 // refuseShrink returns the error that says what a smaller size would take away, and from which hosts.
 func (g *global) refuseShrink(ctx context.Context, i *client.ImageInfo, to uint64) error {
-	advice := "shrink the file system in the image first"
-	_ = g.onTargets(ctx, func(ctx context.Context, c configured) error { // the refusal stands without the hosts
-		all, err := c.Read(ctx)
-		if err != nil {
-			return err
-		}
-		sessions, err := c.TargetSessions(ctx)
-		for _, s := range sessions {
-			t, _ := all.Find(s.Target)
-			if t != nil && slices.ContainsFunc(t.LUNs, func(l admin.LUN) bool { return l.Source == i.Path() }) && !strings.Contains(advice, s.Initiator+" ") {
-				advice = "the host " + s.Initiator + " is logged in to its target; " + advice
-			}
-		}
-		return err
-	})
+	hosts, _ := g.lunEffects(ctx, lunsOfImage(i.Path()), "becomes smaller") // the refusal stands without them
 	return &cmderr.Unconfirmed{
-		Err:    usagef("cannot resize %s: its size is %s, so the data beyond %s would be lost", i.Path(), size(i.Size), size(to)),
-		Advice: advice, Flags: []string{"shrink"},
+		Err:    withEffects(usagef("cannot resize %s: its size is %s, so the data beyond %s would be lost", i.Path(), size(i.Size), size(to)), hosts),
+		Advice: "shrink the file system in the image first", Flags: []string{"shrink"},
 	}
 }
 
@@ -384,6 +371,9 @@ func (g *global) checkImageIsKept(ctx context.Context, cl *client.Client, name s
 		return nil
 	} else if err != nil {
 		return err
+	}
+	if served, err := g.lunEffects(ctx, lunsOfImage(i.Path()), "serves it"); err != nil || len(served) > 0 { // --force would not help
+		return cmp.Or(err, hintf(withEffects(failf(ashlar.Busy, "cannot delete image %s, because it is in use:", i.Path()), served), "remove the LUN first with `ashlar target lun remove`"))
 	}
 	switch retention, err := imageTrashRetention(ctx, cl, i.Pool); {
 	case err != nil || retention > 0 && len(i.Snapshots) > 0: // the deletion asks about the snapshots

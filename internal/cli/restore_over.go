@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ import (
 
 const (
 	overwriteHelp      = "replace the current file, which goes to the trash"
-	overwriteForceHelp = "with --overwrite: restore wider permissions, and delete the current file permanently if the trash is off"
+	overwriteForceHelp = "with --overwrite: restore wider permissions, and replace files even without a trash or under an iSCSI host"
 )
 
 // restoredName returns the first path that is usable out of r, report-restored.pdf, report-restored-2.pdf and so on.
@@ -69,11 +70,27 @@ func (g *global) planReplacement(ctx context.Context, target remote, force bool)
 	case force:
 		return p, nil
 	}
-	if on, err := g.hasTrash(ctx, target.volume); err != nil || on {
-		return p, err
+	return p, g.confirmOverwrite(ctx, target)
+}
+
+// confirmOverwrite refuses a restore over a path if the replaced files would be lost, or a host uses one as a LUN.
+// Its refusal also mentions the permissions, because --force confirms those too.
+func (g *global) confirmOverwrite(ctx context.Context, target remote) error {
+	kept, err := g.hasTrash(ctx, target.volume)
+	if err != nil {
+		return err
 	}
-	return nil, cmderr.NeedsForcef(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the current %s would be lost permanently", target.volume, target.text),
-		"to keep that file, restore to another path")
+	effects, err := g.lunEffects(ctx, lunsBelow(target), "stops working if its file is replaced, until you remove it and add it again")
+	if err != nil {
+		return err
+	}
+	if !kept {
+		effects.Losef("the trash of volume %s is off, so the replaced files in %s would be lost permanently", target.volume, target.text)
+	}
+	if len(effects.WithoutNotices()) == 0 {
+		return g.confirm(effects)
+	}
+	return cmderr.NeedsForcef(effects.Confirm(false), "the earlier owners and permissions would return too; to keep the current files, restore to another path")
 }
 
 // finish renames the restored file over the target. If that fails, the restored file stays, unless discard is set.
@@ -87,7 +104,7 @@ func (p *fileReplacement) finish(ctx context.Context, discard bool) error {
 			return v.Sync()
 		}
 		widening, widens := errors.AsType[*client.WideningError](err)
-		if discard && widens && v.Remove(p.beside.name) == nil {
+		if discard && widens && cmp.Or(v.Chmod(p.beside.name, 0), v.Remove(p.beside.name)) == nil { // the trash must not keep it open
 			return explainWidening(p.target.volume, widening)
 		} else if widens {
 			err = failf(ashlar.Conflict, "more users could access it (%s)", widening.Files[0].Change)

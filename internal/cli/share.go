@@ -40,7 +40,7 @@ type shareFlags struct {
 func (o *shareFlags) addFlags(g *global, c *cobra.Command) {
 	f := c.Flags()
 	f.StringSliceVar(&o.share.Users, "users", nil, "allow only these users and @groups")
-	f.BoolVar(&o.share.Team, "team", false, "let the users work on all files in the directory, whoever owns them; creates a missing directory")
+	f.BoolVar(&o.share.Team, "team", false, "let the users work on all files in the directory, regardless of their owners; creates a missing directory")
 	f.BoolVar(&o.skipCheck, "skip-user-check", false, "accept users who do not exist or cannot write to the directory")
 	f.BoolVar(&o.share.ReadOnly, "read-only", false, "share the directory read-only")
 	f.StringSliceVar(&o.rule.To, "to", nil, "allow only clients from this IP address or network; may be repeated (default ALL)")
@@ -213,7 +213,7 @@ func (o *shareFlags) store(ctx context.Context, f *files, change *shareChange) e
 	}
 	var effects weakening.Effects
 	if change.grants || old == nil && s.Team && change.dir.Exists() { // the directory may belong to a team with other users
-		effects.Addf("the users of share %s get access to all files in %s, whoever owns them", s.Name, s.Source())
+		effects.Addf("the users of share %s get access to all files in %s, regardless of their owners", s.Name, s.Source())
 	}
 	if err := change.g.confirm(effects); err != nil {
 		return err

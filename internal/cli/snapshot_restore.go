@@ -143,7 +143,11 @@ after an unwanted chmod or chown.
 			}
 			return g.onSnapshot(c.Context(), a[0], "image clone", func(v *client.Volume, s client.VolumeSnapshot) error {
 				if o.Overwrite && !force {
-					if err := g.checkReplacedFilesAreKept(c.Context(), s); err != nil {
+					name, err := pathInVolume(s.Volume, cmp.Or(o.To, a[1]))
+					if err == nil {
+						err = g.confirmOverwrite(c.Context(), remoteAt(s.Volume, name))
+					}
+					if err != nil {
 						return err
 					}
 				}
@@ -154,17 +158,8 @@ after an unwanted chmod or chown.
 	}
 	c.Flags().StringVar(&o.To, "to", "", "restore to this path in the volume instead of the original path")
 	c.Flags().BoolVar(&o.Overwrite, "overwrite", false, "replace existing files with their versions in the snapshot")
-	c.Flags().BoolVar(&force, "force", false, "with --overwrite: restore wider permissions, and delete the replaced files permanently if the trash is off")
+	c.Flags().BoolVar(&force, "force", false, overwriteForceHelp)
 	return c
-}
-
-// checkReplacedFilesAreKept fails if the volume of a snapshot has no trash.
-func (g *global) checkReplacedFilesAreKept(ctx context.Context, s client.VolumeSnapshot) error {
-	if on, err := g.hasTrash(ctx, s.Volume); err != nil || on {
-		return err
-	}
-	return cmderr.NeedsForcef(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the files that --overwrite replaces would be lost permanently", s.Volume),
-		"`ashlar snapshot diff %s` lists the changed files, whose earlier permissions would return too; to keep the files, run `ashlar trash set %s --keep 1d`", s, s.Volume)
 }
 
 func (g *global) hasTrash(ctx context.Context, volume string) (on bool, err error) {

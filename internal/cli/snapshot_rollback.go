@@ -43,7 +43,7 @@ lifecycle rules, it names these changes and needs --bucket-settings.
 			warnOfTimeAsName(g, saveAs)
 			return g.onSnapshot(c.Context(), a[0], "image snapshot rollback", func(v *client.Volume, s client.VolumeSnapshot) error {
 				risks, err := g.rollbackRisks(c.Context(), s)
-				if err = cmp.Or(err, confirmRollback(s, risks, force, bucketSettings)); err != nil {
+				if err = cmp.Or(err, g.confirmRollback(c.Context(), s, risks, force, bucketSettings)); err != nil {
 					return err
 				}
 				quotas, err := v.Quotas()
@@ -117,7 +117,7 @@ func warnOfRemovedQuotas(g *global, v *client.Volume, volume string, before []cl
 }
 
 // confirmRollback fails unless the flags confirm all that a rollback does.
-func confirmRollback(s client.VolumeSnapshot, risks []string, force, bucketSettings bool) error {
+func (g *global) confirmRollback(ctx context.Context, s client.VolumeSnapshot, risks []string, force, bucketSettings bool) error {
 	flags, also := []string{"force"}, ""
 	if len(risks) > 0 {
 		flags, also = append(flags, "bucket-settings"), ", and can reopen revoked access, expire objects or end versioning ("+strings.Join(risks, "; ")+")"
@@ -125,8 +125,9 @@ func confirmRollback(s client.VolumeSnapshot, risks []string, force, bucketSetti
 	if force && (bucketSettings || len(risks) == 0) {
 		return nil
 	}
+	hosts, _ := g.lunEffects(ctx, lunsBelow(remoteAt(s.Volume, ".")), "gets its earlier contents") // the refusal stands without them
 	return &cmderr.Unconfirmed{
-		Err:    failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s%s", s.Volume, localTime(s.Created), also),
+		Err:    withEffects(failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s%s", s.Volume, localTime(s.Created), also), hosts),
 		Advice: fmt.Sprintf("`ashlar snapshot diff %s` lists the changed files; first stop the programs that use the volume", s), Flags: flags,
 	}
 }

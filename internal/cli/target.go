@@ -15,7 +15,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -97,25 +96,9 @@ func (c configured) await(ctx context.Context) error {
 	return nil
 }
 
-// AllSessions lists the iSCSI sessions of all gateways. It fails if a gateway does not respond but
-// still has its lock, because that gateway may serve initiators.
-func (c configured) AllSessions(ctx context.Context) (all []ashlar.TargetSession, err error) {
-	gateways, err := c.GatewayInfos(ctx)
-	if err != nil {
-		return nil, err
-	}
-	locks, err := c.Locks(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, g := range gateways {
-		if !g.Answers && slices.ContainsFunc(locks, func(l ashlar.LockStatus) bool { return l.Name == state.GatewayLocks+g.Name }) {
-			return nil, cmderr.NeedsForcef(failf(ashlar.Busy, "cannot check for logged-in initiators: gateway %s does not respond, but may still serve them", g.Name),
-				"check that this machine can reach %s, and try again", g.Addr)
-		}
-		all = append(all, g.Sessions...)
-	}
-	return all, nil
+// AllSessions implements tgtadm.Cluster.
+func (c configured) AllSessions(ctx context.Context) ([]ashlar.TargetSession, error) {
+	return c.AllTargetSessions(ctx)
 }
 
 // onTargets runs fn with the configuration of the named cluster.

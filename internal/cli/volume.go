@@ -316,6 +316,12 @@ The space is freed in the background.
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.admin(func(ad *admin.Conn) error {
 				v, _ := ad.Volume(c.Context(), a[0]) // the deletion reports a failure
+				users := g.volumeUsers(c.Context(), ad, a[0], o.force)
+				if v.Inodes <= 1 && v.Snapshots == 0 { // otherwise the refusal below names them
+					if err := g.confirm(users); err != nil {
+						return err
+					}
+				}
 				err := ad.DeleteVolume(c.Context(), a[0], o.force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
 					what := "all its files"
@@ -329,7 +335,7 @@ The space is freed in the background.
 					if v.Snapdir == ashlar.SnapdirHidden {
 						list += " (which omits /.snapshots)"
 					}
-					err = cmderr.NeedsForcef(err, "this would delete the volume with %s; list its contents with %s", what, list)
+					err = cmderr.NeedsForcef(withEffects(err, users), "this would delete the volume with %s; list its contents with %s", what, list)
 				}
 				if err != nil {
 					return err

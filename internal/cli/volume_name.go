@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 // Exports, shares and other configuration refer to a volume by its name. These checks keep another
@@ -32,6 +33,19 @@ func checkVolumeNameUnused(ctx context.Context, a *admin.Conn, name, alternative
 	}
 	return hintf(failf(ashlar.Conflict, "a volume named %s would take over the configuration of an earlier volume: %s", name, strings.Join(users, ", ")),
 		"remove that configuration or choose another name; to take it over, %s", alternative)
+}
+
+// volumeUsers describes the configuration and the hosts that lose a volume, unless its deletion is forced.
+func (g *global) volumeUsers(ctx context.Context, a *admin.Conn, name string, force bool) (e weakening.Effects) {
+	if force {
+		return nil
+	}
+	users, _ := health.UsersOfVolumeName(ctx, a, name) // a damaged record must not prevent the deletion
+	for _, user := range users {
+		e.Noticef("%s stops working", user)
+	}
+	hosts, _ := g.lunEffects(ctx, lunsBelow(remoteAt(name, ".")), lunFails)
+	return append(e, hosts.WithoutNotices()...)
 }
 
 // warnOfVolumeNameUsers lists the configuration that refers to the name of a deleted or renamed volume.

@@ -148,7 +148,7 @@ var targetKind = &kind[admin.Target]{
 		if have == nil {
 			return nil, nil
 		}
-		hosts := weakening.TargetDisruptions(have, want).WithoutNotices().Effects(func() ([]ashlar.TargetSession, error) { return r.live.conn.TargetSessions(ctx) })
+		hosts := weakening.TargetDisruptions(have, want).WithoutNotices().Effects(func() ([]ashlar.TargetSession, error) { return r.live.conn.AllTargetSessions(ctx) })
 		return append(weakening.Target(have, want), hosts...), nil
 	},
 }

@@ -218,7 +218,7 @@ func (r *review) needTeamDirectory(ctx context.Context, want, have *admin.Share)
 	if has, err := dir.HasTeam(ctx); has && !inUse || err != nil || have != nil { // weakening.Share reports an update
 		return err
 	}
-	return r.risky("the share's users get access to all files in " + directory{want.Volume, want.Path}.String() + ", whoever owns them")
+	return r.risky("the share's users get access to all files in " + directory{want.Volume, want.Path}.String() + ", regardless of their owners")
 }
 
 // prepareTeam creates a team's directory, or adds the team to its ACLs.

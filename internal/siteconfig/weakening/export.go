@@ -141,3 +141,21 @@ func Principal(was, now *admin.Principal) (e Effects) {
 	}
 	return e
 }
+
+// ReadOnlyExports returns a notice for each rule that loses its write access.
+func ReadOnlyExports(was, now []admin.Export) (e Effects) {
+	writable := map[[2]string]bool{}
+	for _, x := range was {
+		for _, r := range x.Rules {
+			writable[[2]string{x.Source(), r.To}] = !r.ReadOnly
+		}
+	}
+	for _, x := range now {
+		for _, r := range x.Rules {
+			if r.ReadOnly && writable[[2]string{x.Source(), r.To}] {
+				e.Noticef("the clients at %s can no longer write to %s", r.To, x.Source())
+			}
+		}
+	}
+	return e
+}

@@ -21,7 +21,7 @@ func Share(was, now *admin.Share) (e Effects) {
 		e.Addf("share %s also admits %s", was.Name, strings.Join(added, ", "))
 	}
 	if now.Team && (!was.Team || was.Source() != now.Source()) {
-		e.Addf("the users of share %s get access to all files in %s, whoever owns them", was.Name, now.Source())
+		e.Addf("the users of share %s get access to all files in %s, regardless of their owners", was.Name, now.Source())
 	}
 	if was.ReadOnly && !now.ReadOnly {
 		e.Addf("share %s becomes writable", was.Name)

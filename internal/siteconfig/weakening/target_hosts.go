@@ -72,6 +72,22 @@ func TargetDisruptions(was, now *admin.Target) (d Disruptions) {
 	return d
 }
 
+// SourceChange describes a change to the files or images of the LUNs that selects returns true for. what completes
+// "LUN 1 of target T ...". The change needs --force if a host that sees such a LUN is logged in.
+func SourceChange(targets []admin.Target, selects func(source string) bool, what string, sessions func() ([]ashlar.TargetSession, error)) (e Effects) {
+	var d Disruptions
+	for _, t := range targets {
+		for i := range t.LUNs {
+			if l := &t.LUNs[i]; selects(l.Source) {
+				disk := fmt.Sprintf("LUN %d (%s) of target %s", l.Number, l.Source, t.Name)
+				e.Noticef("%s %s", disk, what)
+				d = append(d, Disruption{t.Name, "uses " + disk, false, func(name string, from netip.Addr) bool { return shows(l, name, from) }})
+			}
+		}
+	}
+	return append(e, d.Effects(sessions)...)
+}
+
 func sameACL(a, b *admin.ACL) bool {
 	return slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Initiators, b.Initiators)
 }

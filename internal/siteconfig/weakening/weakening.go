@@ -62,6 +62,18 @@ func (e Effects) WithoutGrants() Effects {
 // effectsShown is the most effects that a refusal lists.
 const effectsShown = 50
 
+// Lines returns each effect on a new, indented line.
+func (e Effects) Lines() string {
+	var b strings.Builder
+	for _, effect := range e[:min(len(e), effectsShown)] {
+		b.WriteString("\n  " + effect.Text)
+	}
+	if more := len(e) - effectsShown; more > 0 {
+		fmt.Fprintf(&b, "\n  and %d more", more)
+	}
+	return b.String()
+}
+
 // Confirm fails with [ashlar.Conflict] if there is an effect and force is not set.
 func (e Effects) Confirm(force bool) error {
 	if force || len(e) == 0 {
@@ -73,12 +85,7 @@ func (e Effects) Confirm(force bool) error {
 	} else {
 		b.WriteString("nothing was changed, because the change would weaken a restriction:")
 	}
-	for _, effect := range e[:min(len(e), effectsShown)] {
-		b.WriteString("\n  " + effect.Text)
-	}
-	if more := len(e) - effectsShown; more > 0 {
-		fmt.Fprintf(&b, "\n  and %d more", more)
-	}
+	b.WriteString(e.Lines())
 	if len(e.WithoutNotices()) == 0 {
 		return &cmderr.Unconfirmed{Err: refusal(b.String())}
 	}

@@ -114,7 +114,7 @@ func bind(ctx context.Context, source, target string, readOnly bool) error {
 		case isReadOnly(m) || !readOnly:
 			return nil
 		}
-		if err := unmount(target); err != nil { // the read-only mounts of releases before 0.16.0 were writable
+		if err := unmount(target); err != nil { // a writable mount must not serve a read-only request
 			return err
 		}
 	}

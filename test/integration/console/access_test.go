@@ -117,9 +117,10 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	root.run("target create", "arg1", target, "--lun", "vm", "--allow", "127.0.0.1\r\n127.0.0.2\r\n")
 	c.logged(`\[console \S+@\S+ from 127.0.0.1 ashlar target create \S+ --allow 127.0.0.1 --allow 127.0.0.2 --lun vm\]`)
 	c.Ashlar("fs", "cp", "doc.go", "main:/file")
-	root.send("/run/fs/rm", http.StatusUnprocessableEntity, "tick the box", "arg1", "main:/file")
-	root.run("fs rm", "arg1", "main:/file", "sure", "on")
-	c.logged(`ashlar fs rm main:/file`)
+	root.send("/run/fs/rm", http.StatusOK, "main:/file goes to the trash", "arg1", "main:/file")
+	root.run("fs mkdir", "arg1", "main:/dir")
+	c.logged(`ashlar fs mkdir main:/dir`)
+	root.send("/run/key/revoke", http.StatusUnprocessableEntity, "tick the box", "arg1", "laptop")
 
 	// A key is shown, and is in no file of the node.
 	file := filepath.Join(t.TempDir(), "laptop.toml")

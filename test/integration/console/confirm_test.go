@@ -4,13 +4,18 @@ package console
 
 import (
 	"bufio"
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -96,6 +101,9 @@ func TestAChangeNamesTheHostThatItWouldHarmAndWaitsForConsent(t *testing.T) {
 	u.asked(hostName, "can no longer write")
 	u.form("image resize", "arg1=default/try", "arg2=512")
 	u.asked("beyond 512 B would be lost", hostName)
+	u.form("image delete", "arg1=default/try")
+	u.Follow("#run")
+	u.Sees("[role=alert]", "because it is in use")
 	u.form("target delete", "arg1="+target)
 	u.asked(hostName)
 	for _, command := range []string{"lun remove 1 1", "lun set 1 1 --block-size 4096", "acl allow 1 iqn.2026-01.test:web2"} {
@@ -112,6 +120,65 @@ func TestAChangeNamesTheHostThatItWouldHarmAndWaitsForConsent(t *testing.T) {
 		t.Errorf("a host still sees the LUN: %s", out)
 	}
 	c.logged(`ashlar target lun remove \S+ 1 --force`)
+}
+
+func TestAChangeToTheFileOfALUNNamesItsHost(t *testing.T) {
+	c := start(t, "--nodes", "1", "--gateways", "1")
+	disk := filepath.Join(t.TempDir(), "disk")
+	check(t, os.WriteFile(disk, make([]byte, 10<<20), 0o600))
+	c.Ashlar("fs", "mkdir", "main:/disks")
+	c.Ashlar("fs", "cp", disk, "main:/disks/web1")
+	c.Ashlar("snapshot", "create", "main@monday")
+	c.Ashlar("target", "create", target, "--lun", "main:/disks/web1", "--allow", "127.0.0.1")
+	c.Ashlar("export", "add", "main:/disks", "--to", "192.0.2.0/24")
+	host, u := c.logIn(t), c.user(t, "n1")
+
+	u.form("fs rm", "arg1=main:/disks", "--recursive=true")
+	u.asked("goes to the trash", hostName)
+	u.form("snapshot restore", "arg1=main@monday", "arg2=/disks/web1", "--overwrite=true")
+	u.asked("stops working if its file is replaced", hostName)
+	u.form("snapshot rollback", "arg1=main@monday")
+	u.asked(hostName)
+	u.form("volume delete", "arg1=main")
+	u.asked("NFS export main:/disks stops working", hostName)
+	u.form("export set", "arg1=main:/disks", "--read-only=true")
+	u.asked("can no longer write")
+	site := filepath.Join(t.TempDir(), "site.toml")
+	check(t, os.WriteFile(site, fmt.Appendf(nil, "[[target]]\nname = %q\nacl.addresses = [\"127.0.0.1\"]\n", target), 0o600))
+	for _, command := range []string{"fs rm main:/disks/web1", "snapshot restore main@monday / --overwrite", "config apply " + site} {
+		if out, err := c.Try(strings.Fields(command)...); err == nil || !strings.Contains(out+err.Error(), hostName) {
+			t.Errorf("%s in a terminal: %s%v", command, out, err)
+		}
+	}
+	host.do("read -P 7 8M 64k")
+
+	c.Ashlar("fs", "cp", disk, "main:/disks/web10")
+	u.form("fs rm", "arg1=main:/disks/web10")
+	u.confirm("main:/disks/web10 goes to the trash")
+	c.logged(`ashlar fs rm main:/disks/web10`)
+	host.do("write -P 8 9M 64k")
+}
+
+func TestConfigApplyKeepsTheLUNOfAGatewayThatDoesNotRespond(t *testing.T) {
+	c := start(t, "--target", "--gateways", "1")
+	c.logIn(t)
+	site := filepath.Join(t.TempDir(), "site.toml")
+	check(t, os.WriteFile(site, fmt.Appendf(nil, "[[target]]\nname = %q\nacl.addresses = [\"127.0.0.0/8\", \"::1\"]\n", target), 0o600))
+	conf, err := client.LoadConfig(c.ClientFile())
+	check(t, err)
+	s, err := client.DialConfig(t.Context(), conf)
+	check(t, err)
+	defer s.Close(t.Context())
+	// The gateway keeps serving and keeps its lock, but its record names an address at which nothing listens.
+	records, _, err := s.Documents(t.Context(), admin.GatewayDocuments+"n1")
+	check(t, err)
+	var gateway admin.Gateway
+	check(t, json.Unmarshal(records[0].Value, &gateway))
+	records[0].Value = bytes.Replace(records[0].Value, []byte(gateway.Addr), []byte("127.0.0.1:1"), 1)
+	check(t, s.PutDocuments(t.Context(), records[0]))
+	if out, err := c.Try("config", "apply", site); err == nil || !strings.Contains(out+err.Error(), "a host that may be logged in") {
+		t.Errorf("config apply: %s%v", out, err)
+	}
 }
 
 func TestARollbackAndADeletionAskOnce(t *testing.T) {

@@ -88,7 +88,7 @@ func TestTheConsoleWorksBehindATLSProxy(t *testing.T) {
 	u.Await(fmt.Sprintf("location.origin === %q", base))
 
 	if got := output(t, exec.Command("curl", "-sk", "--noproxy", "*", "-o", os.DevNull, "-w", "%{http_code}", base+"/metrics")); got != "401" {
-		t.Errorf("the metrics answer a stranger with the status %s", got)
+		t.Errorf("the metrics answer a client without a password with the status %s", got)
 	}
 	u.Follow(`[action="/sign-out"] button`)
 	u.Open(base + "/volumes")
