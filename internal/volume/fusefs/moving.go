@@ -27,7 +27,7 @@ import (
 // moving is which names lead to directories for those threads of this process that look
 // them up ahead.
 type moving struct {
-	looks sync.RWMutex // shared by those who have a directory of the mount open for it
+	looks sync.RWMutex // shared by the goroutines that keep a file of the mount open after their request
 
 	mu sync.Mutex
 	m  map[uint32]movingTo

@@ -171,10 +171,17 @@ func (f *filesystem) shrinkSize(h *openFile, end uint64) error {
 	idle := make(chan struct{}, 1) // empty while refreshSize uses fd
 	idle <- struct{}{}
 	defer func() {
-		go func() {
-			<-idle
+		select {
+		case <-idle: // an open descriptor would make an unmount after this read fail
 			_ = unix.Close(fd) // nothing was written
-		}()
+		default: // the refresh waits for this read
+			f.moving.looks.RLock()
+			go func() {
+				defer f.moving.looks.RUnlock()
+				<-idle
+				_ = unix.Close(fd)
+			}()
+		}
 	}()
 	for deadline := time.Now().Add(shrinkPatience); time.Now().Before(deadline); <-time.After(sizePause) {
 		if size, err := kernelSize(fd); err != nil || size <= max(end, h.Attr().Size) {
