@@ -65,7 +65,7 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 			u.inspect("form/edit")
 			c.Ashlar("share", "set", "team", "--read-only") // by somebody else, while the form is open
 		}
-		if slices.Contains([]string{"export/set", "bucket/proxy/set", "key/set", "console/user/set"}, x.command) {
+		if slices.Contains([]string{"export/set", "bucket/proxy/set", "console/user/set"}, x.command) {
 			u.confirm("weaken a restriction")
 		} else {
 			u.submit()
