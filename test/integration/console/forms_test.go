@@ -87,7 +87,7 @@ func TestFormsTakeFilesAndShowWhatIsThere(t *testing.T) {
 		form(x[0])
 		b.Choose("#arg1", x[1], []byte(x[2]))
 		b.Follow("#run")
-		b.Sees("[role=alert]", "--map")
+		b.Sees("[role=alert] b", "map")
 		b.Sees(".note", "Choose "+x[1]+" again")
 		b.Choose("#arg1", x[1], []byte(x[2]))
 		b.Press("[name='--map']", "/srv=main:/")
