@@ -193,7 +193,7 @@ func (g *global) writeStream(ctx context.Context, src stream.Source, target stri
 		return nil, errNeedsSource()
 	}
 	if !local && h.Image == inVolume {
-		return nil, usagef("the target of a volume is VOLUME:/PATH, and that of an image is [POOL/]NAME; add --local to write to %s on this machine", target)
+		return nil, usagef("restore a volume to VOLUME:/PATH, and an image to [POOL/]NAME; add --local to write to %s on this machine", target)
 	}
 	result := &restoreResult{Snapshot: h.To}
 	bar := newBar(g, "restoring", 0, true)

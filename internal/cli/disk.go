@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -187,12 +189,43 @@ labels that the node's ashlar.toml sets for this disk.
 				return err
 			}
 			return changeDisk(g, a[0], "changed the labels of disk %d", func(conn *admin.Conn, id ashlar.DiskID) error {
+				if err := g.confirmLabels(c.Context(), conn, id, o.labels); err != nil {
+					return err
+				}
 				return conn.SetDiskLabels(c.Context(), id, o.labels)
 			})
 		},
 	}
 	c.Flags().StringSliceVar(&o.labels, "labels", nil, "new labels, separated by commas")
 	return c
+}
+
+// confirmLabels lets the console ask before new labels take a disk out of a pool or a cold tier.
+func (g *global) confirmLabels(ctx context.Context, conn *admin.Conn, id ashlar.DiskID, labels []string) error {
+	st, err := conn.Summary(ctx)
+	if err != nil {
+		return err
+	}
+	d, err := admin.FindDisk(st, id)
+	if err != nil {
+		return err
+	}
+	hasAll := func(have, needed []string) bool {
+		return !slices.ContainsFunc(needed, func(label string) bool { return !slices.Contains(have, label) })
+	}
+	var effects weakening.Effects
+	leaves := func(needed []string, what string) {
+		if hasAll(d.Labels, needed) && !hasAll(labels, needed) {
+			effects.Noticef("disk %d leaves %s, whose other disks must take its data", id, what)
+		}
+	}
+	for _, p := range st.Pools {
+		leaves(p.Labels, "pool "+p.Name)
+	}
+	for _, t := range st.Tiers {
+		leaves(t.Labels, "the cold tier of pool "+t.Pool)
+	}
+	return g.confirm(effects)
 }
 
 // checkLabels refuses an invalid label as wrong usage, before the cluster is contacted.

@@ -220,10 +220,13 @@ const bucketsShown = 20
 func printStatus(g *global, r *health.Report, groups bool) {
 	st, gateways := r.Status, r.Gateways
 	g.sayf("health: %s", st.Headline())
-	for _, p := range health.CausesFirst(st.Problems) {
+	for _, p := range health.Incidents(st.Problems) {
 		g.sayf("  %s: %s", p.Severity, p.What)
 		if p.Next != "" {
 			g.sayf("    %s", p.Next)
+		}
+		for _, c := range p.Consequences {
+			g.sayf("    as a result, %s: %s", c.Severity, c.What)
 		}
 	}
 	g.sayf("cluster %s, leader %s, term %d", st.Cluster, orNone(st.Leader), st.Term)

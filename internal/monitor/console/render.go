@@ -22,7 +22,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 //go:embed static templates
@@ -108,7 +107,8 @@ type frame struct {
 	Menu          []*page
 	Health        string
 	Headline      string // Health for a person to read
-	Problems      []wire.Risk
+	Problems      []health.Incident
+	Severity      string // of the worst problem, which may be a consequence
 	Who           access.Login
 	ReadOnly      bool
 	Node, Version string
@@ -128,7 +128,10 @@ type link struct {
 // show answers with a template in its frame.
 func (v *visit) show(status int, name string, f frame) {
 	v.look()
-	f.Health, f.Problems = v.report.Health, v.report.Problems
+	f.Health, f.Problems = v.report.Health, health.Incidents(v.report.Problems)
+	if len(v.report.Problems) > 0 {
+		f.Severity = v.report.Problems[0].Severity
+	}
 	f.Headline, _, _ = strings.Cut(v.report.Headline(), ":") // the overview has the causes
 	f.Who, f.ReadOnly, f.Node, f.Version = v.who, v.readOnly(), v.conf.Node.Name, v.conf.Version
 	f.Theme, f.Zone, f.Here = theme(v.r), time.Now().Format("MST"), v.r.URL.RequestURI()

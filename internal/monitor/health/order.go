@@ -105,7 +105,7 @@ type Incident struct {
 var (
 	// outages are the kinds whose advice also resolves their consequences.
 	outages = slices.Concat(nodeAway, []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskOffline, wire.RiskDiskRefused})
-	// ofNodes follow only from the outage of a node, and ofStorage also from that of a disk.
+	// ofNodes follow only from a node's outage. ofStorage also follow from a disk's.
 	ofNodes   = []string{wire.RiskMasterDown, wire.RiskMastersNoSpare, wire.RiskGatewaySilent, wire.RiskGatewaysNoSpare}
 	ofStorage = []string{wire.RiskGroupsOneCopy, wire.RiskGroupsDegraded, wire.RiskShardsDegraded, wire.RiskTierPaused, wire.RiskTierRetaining}
 )

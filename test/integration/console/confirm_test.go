@@ -207,6 +207,10 @@ func TestARollbackAndADeletionAskOnce(t *testing.T) {
 	}
 	c.Ashlar("fs", "cat", "main:/new")
 
+	c.Ashlar("disk", "set", "1", "--labels", "ssd")
+	c.Ashlar("pool", "create", "fast", "--labels", "ssd")
+	u.form("disk set", "arg1=1", "--labels=hdd")
+	u.asked("disk 1 leaves pool fast")
 	u.form("snapshot delete", "arg1=main@monday")
 	u.confirm("lost permanently")
 	c.Ashlar("fs", "rm", "main:/new")

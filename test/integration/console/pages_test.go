@@ -66,10 +66,14 @@ func TestPagesFollowTheStateOfTheCluster(t *testing.T) {
 	u.submit()
 	u.Open(u.Eval("location.href"))
 	c.Dev("kill", "n3")
-	u.Sees("#banner", "at risk")
+	u.Sees("#banner", "n3")
 	u.Sees("#result", "Secret key")
+	c.Eventually("status lists the missing master under its cause", func() bool {
+		out, _ := c.Try("status") // it fails while the cluster is at risk
+		return strings.Contains(out, "\n    as a result, at risk: 2 of 3 masters are up")
+	})
 	c.Dev("start", "n3")
-	u.Await(`!document.querySelector("#banner").textContent.includes("at risk")`)
+	u.Await(`!document.querySelector("#banner").textContent.includes("n3")`)
 }
 
 func TestFormsKeepAnswersAndExplainErrorsInTheirOwnWords(t *testing.T) {
