@@ -85,12 +85,21 @@ directory.
 }
 
 func runDiskReplace(ctx context.Context, g *global, conn *admin.Conn, o drainOptions, old ashlar.DiskID, disk admin.NewDisk) error {
+	st, err := conn.Summary(ctx)
+	if err != nil {
+		return err
+	}
+	was, _ := admin.FindDisk(st, old) // the replacement reports a missing disk
 	added, err := conn.ReplaceDisk(ctx, old, disk)
 	if err != nil {
 		return err
 	}
 	g.sayf("added disk %d (%s on %s); disk %d is removed automatically when its data is on other disks", added.ID, added.Path, added.Node, old)
 	g.warnIfFull(&added)
+	if used := was.Total - was.Free; added.Free > 0 && added.Free < used && added.Total < was.Total {
+		fmt.Fprintf(g.Err, "warning: disk %d has only %s free, but disk %d has %s in use; unless other disks can take the rest, the pool becomes full: add a larger disk\n",
+			added.ID, size(added.Free), old, size(used))
+	}
 	if o.wait {
 		err = o.await(ctx, g, conn, admin.ExplainQuery{Disk: old}, func(ctx context.Context, progress admin.DrainProgress) error {
 			if err := conn.WaitDiskDrained(ctx, old, progress); !errors.Is(err, ashlar.NotExist) {

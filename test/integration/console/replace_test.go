@@ -3,6 +3,7 @@
 package console
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"slices"
@@ -74,4 +75,23 @@ func TestAFailedAndAWorkingDiskAreReplaced(t *testing.T) {
 	c.Eventually("the working disk is removed", func() bool { return diskAt(dir).ID == 0 })
 	c.AwaitRedundancy()
 	c.hasContents("main:/file", "contents")
+}
+
+func TestAReplacementThatIsTooSmallGetsAWarning(t *testing.T) {
+	harness.Require(t, harness.Root)
+	c := start(t, "--nodes", "1")
+	v := c.volume()
+	c.Check(v.WriteFile("file", bytes.Repeat([]byte{1}, 40<<20), 0o644))
+	c.Check(v.Sync())
+	dir := filepath.Join(c.Dir, "small")
+	c.Check(os.Mkdir(dir, 0o755))
+	c.Check(syscall.Mount("ashlar-test", dir, "tmpfs", 0, "size=80m"))
+	c.MemoryDisks = append(c.MemoryDisks, dir)
+	u := c.user(t, "n1")
+	u.Open(u.base + "/disk?name=1")
+	u.Follow(`main [href^="/task/replace"]`)
+	u.fill("#q-directory", dir)
+	u.submit()
+	u.Sees("#steps", "the pool becomes full: add a larger disk")
+	c.hasContents("main:/file", strings.Repeat("\x01", 40<<20))
 }
