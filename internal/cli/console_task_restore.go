@@ -117,7 +117,7 @@ func (t *task) askRestore(ctx context.Context) (*console.Questions, error) {
 	}
 	qs.List = append(qs.List, overwrite, console.Question{
 		Key: "force", Label: "Replace in any case", Control: console.Checkbox, Advanced: true,
-		Help: "Also restores owners and permissions that give users more access than now. If the volume has no trash, replaced files are lost.",
+		Help: "Also restores owners and permissions that give users more access than now. If the volume has no trash, replaced files are lost. A LUN stops working if its file is replaced.",
 	})
 	return qs, nil
 }

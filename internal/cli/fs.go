@@ -439,9 +439,7 @@ func (o rmOptions) confirm(ctx context.Context, g *global, paths []string) error
 		}
 		effects.Noticef("%s %s", r.text, map[bool]string{true: "goes to the trash", false: "is deleted permanently, because the trash is off"}[kept])
 	}
-	hosts, err := g.lunEffects(ctx, func(source string) bool {
-		return slices.ContainsFunc(removed, func(selects lunSelector) bool { return selects(source) })
-	}, lunFails)
+	hosts, err := g.lunEffects(ctx, anyOf(removed), lunFails)
 	if err != nil {
 		return err
 	}

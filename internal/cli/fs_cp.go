@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"path"
+	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -44,6 +47,7 @@ directory into itself.
 	}
 	c.Flags().BoolVarP(&o.Recursive, "recursive", "r", false, "copy directories and their contents")
 	c.Flags().BoolVarP(&o.Archive, "archive", "a", false, "preserve owners, times, links, ACLs and extended attributes; implies -r")
+	c.Flags().BoolVar(&g.force, "force", false, "overwrite files that iSCSI hosts use")
 	return c
 }
 
@@ -64,6 +68,9 @@ func runCp(ctx context.Context, g *global, o copytree.Options, from []string, to
 			}
 			paths = append(paths, p)
 		}
+		if err := g.confirmCopy(ctx, from, to, f.usual); err != nil {
+			return err
+		}
 		c, err := copytree.New(o, paths[1:], paths[0])
 		if err != nil {
 			return err
@@ -73,6 +80,24 @@ func runCp(ctx context.Context, g *global, o copytree.Options, from []string, to
 		b.done(err)
 		return err
 	})
+}
+
+// confirmCopy refuses to overwrite the file of a LUN that a host uses, unless the command has --force.
+func (g *global) confirmCopy(ctx context.Context, from []string, to, usualVolume string) error {
+	r, ok := parseRemote(to)
+	if !ok || g.force {
+		return nil
+	}
+	r.volume = cmp.Or(r.volume, usualVolume)
+	written := []lunSelector{lunsOf(r.volume + ":" + path.Join("/", r.name))}
+	for _, arg := range from {
+		if source, ok := parseRemote(arg); ok {
+			arg = source.name
+		}
+		written = append(written, lunsBelow(remoteAt(r.volume, path.Join(r.name, filepath.Base(arg)))))
+	}
+	effects, err := g.lunEffects(ctx, anyOf(written), "may be overwritten")
+	return cmp.Or(err, g.confirm(effects))
 }
 
 // copyPath resolves an argument of `fs cp`.

@@ -295,7 +295,7 @@ Shrinking fails while Kubernetes has the image attached.
 
 // refuseShrink returns the error that says what a smaller size would take away, and from which hosts.
 func (g *global) refuseShrink(ctx context.Context, i *client.ImageInfo, to uint64) error {
-	hosts, _ := g.lunEffects(ctx, lunsOfImage(i.Path()), "becomes smaller") // the refusal stands without them
+	hosts, _ := g.lunEffects(ctx, lunsOf(i.Path()), "becomes smaller") // the refusal stands without them
 	return &cmderr.Unconfirmed{
 		Err:    withEffects(usagef("cannot resize %s: its size is %s, so the data beyond %s would be lost", i.Path(), size(i.Size), size(to)), hosts),
 		Advice: "shrink the file system in the image first", Flags: []string{"shrink"},
@@ -372,7 +372,7 @@ func (g *global) checkImageIsKept(ctx context.Context, cl *client.Client, name s
 	} else if err != nil {
 		return err
 	}
-	if served, err := g.lunEffects(ctx, lunsOfImage(i.Path()), "serves it"); err != nil || len(served) > 0 { // --force would not help
+	if served, err := g.lunEffects(ctx, lunsOf(i.Path()), "serves it"); err != nil || len(served) > 0 { // --force would not help
 		return cmp.Or(err, hintf(withEffects(failf(ashlar.Busy, "cannot delete image %s, because it is in use:", i.Path()), served), "remove the LUN first with `ashlar target lun remove`"))
 	}
 	switch retention, err := imageTrashRetention(ctx, cl, i.Pool); {

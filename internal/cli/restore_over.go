@@ -67,20 +67,26 @@ func (g *global) planReplacement(ctx context.Context, target remote, force bool)
 		return p, err
 	case p.current.IsDir():
 		return nil, usagef("%s is a directory: --overwrite needs the path of the file to replace", target.text)
-	case force:
-		return p, nil
 	}
-	return p, g.confirmOverwrite(ctx, target)
+	return p, g.confirmOverwrite(ctx, target, force)
 }
 
 // confirmOverwrite refuses a restore over a path if the replaced files would be lost, or a host uses one as a LUN.
 // Its refusal also mentions the permissions, because --force confirms those too.
-func (g *global) confirmOverwrite(ctx context.Context, target remote) error {
-	kept, err := g.hasTrash(ctx, target.volume)
+func (g *global) confirmOverwrite(ctx context.Context, target remote, force bool) error {
+	effects, err := g.lunEffects(ctx, lunsBelow(target), lunFails+", if its file is replaced")
 	if err != nil {
 		return err
 	}
-	effects, err := g.lunEffects(ctx, lunsBelow(target), "stops working if its file is replaced, until you remove it and add it again")
+	for _, e := range effects {
+		if e.Notice && (force || !g.asks() && len(effects.WithoutNotices()) == 0) { // otherwise the refusal has it
+			fmt.Fprintln(g.Err, "ashlar: warning:", e.Text)
+		}
+	}
+	if force {
+		return nil
+	}
+	kept, err := g.hasTrash(ctx, target.volume)
 	if err != nil {
 		return err
 	}

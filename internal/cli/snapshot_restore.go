@@ -142,10 +142,10 @@ after an unwanted chmod or chown.
 				return usagef("the path is empty (is a shell variable unset?): write / to restore the whole volume")
 			}
 			return g.onSnapshot(c.Context(), a[0], "image clone", func(v *client.Volume, s client.VolumeSnapshot) error {
-				if o.Overwrite && !force {
+				if o.Overwrite {
 					name, err := pathInVolume(s.Volume, cmp.Or(o.To, a[1]))
 					if err == nil {
-						err = g.confirmOverwrite(c.Context(), remoteAt(s.Volume, name))
+						err = g.confirmOverwrite(c.Context(), remoteAt(s.Volume, name), force)
 					}
 					if err != nil {
 						return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -25,9 +26,15 @@ func lunsBelow(r remote) lunSelector {
 	}
 }
 
-// lunsOfImage selects the LUNs of an image.
-func lunsOfImage(image string) lunSelector {
-	return func(source string) bool { return source == image }
+// lunsOf selects the LUNs of one image or file.
+func lunsOf(source string) lunSelector {
+	return func(s string) bool { return s == source }
+}
+
+func anyOf(all []lunSelector) lunSelector {
+	return func(source string) bool {
+		return slices.ContainsFunc(all, func(selects lunSelector) bool { return selects(source) })
+	}
 }
 
 // lunEffects describes what happens to the selected LUNs, with the hosts that are logged in. what completes
@@ -47,7 +54,7 @@ func (g *global) lunEffects(ctx context.Context, selects lunSelector, what strin
 }
 
 // lunFails is the effect of deleting or replacing the file of a LUN.
-const lunFails = "stops working until you remove it and add it again"
+const lunFails = "stops working until you remove it and add it again, which gives it a new WWID"
 
 // withEffects adds effects to the text of a refusal.
 func withEffects(refusal error, e weakening.Effects) error {

@@ -136,7 +136,7 @@ func TestAChangeToTheFileOfALUNNamesItsHost(t *testing.T) {
 	u.form("fs rm", "arg1=main:/disks", "--recursive=true")
 	u.asked("goes to the trash", hostName)
 	u.form("snapshot restore", "arg1=main@monday", "arg2=/disks/web1", "--overwrite=true")
-	u.asked("stops working if its file is replaced", hostName)
+	u.asked("if its file is replaced", hostName)
 	u.form("snapshot rollback", "arg1=main@monday")
 	u.asked(hostName)
 	u.form("volume delete", "arg1=main")
@@ -145,7 +145,7 @@ func TestAChangeToTheFileOfALUNNamesItsHost(t *testing.T) {
 	u.asked("can no longer write")
 	site := filepath.Join(t.TempDir(), "site.toml")
 	check(t, os.WriteFile(site, fmt.Appendf(nil, "[[target]]\nname = %q\nacl.addresses = [\"127.0.0.1\"]\n", target), 0o600))
-	for _, command := range []string{"fs rm main:/disks/web1", "snapshot restore main@monday / --overwrite", "config apply " + site} {
+	for _, command := range []string{"fs rm main:/disks/web1", "fs cp doc.go main:/disks/web1", "fs cp -r main:/disks/web1 main:/disks", "snapshot restore main@monday / --overwrite", "config apply " + site} {
 		if out, err := c.Try(strings.Fields(command)...); err == nil || !strings.Contains(out+err.Error(), hostName) {
 			t.Errorf("%s in a terminal: %s%v", command, out, err)
 		}
