@@ -41,6 +41,8 @@ type Share struct {
 	// Team gives each connected user the group [Share.TeamGID], so that the users can work on each other's
 	// files. The ACLs of the files must name that group. "ashlar share add --team" sets them. Since 0.16.0.
 	Team bool `json:"team"`
+	// TeamGID is the team's group. [Share.Check] chooses it for a new team. Since 0.16.0.
+	TeamGID uint32 `json:"team_gid,omitempty"`
 	// Mode selects shared locks or durable handles. The default is ShareLocks.
 	Mode ShareMode `json:"mode"`
 	// SMBOnly declares that only SMB clients use the directory's files. Only then may they cache

@@ -2,21 +2,24 @@ package admin
 
 import (
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"strconv"
 )
 
-// TeamGID returns the ID of the group that the users of a team share have while they use it. The ID depends
-// only on the path, so all team shares of a directory have the same group. The calculation is part of the
-// stored format.
-func (s *Share) TeamGID() uint32 { return derivedID(rooted(s.Path)) }
-
 // TeamGroup returns the name under which the gateways provide the group [Share.TeamGID].
 func (s *Share) TeamGroup() string {
-	return "ashlar-team-" + strconv.FormatUint(uint64(s.TeamGID()), 10)
+	return "ashlar-team-" + strconv.FormatUint(uint64(s.TeamGID), 10)
 }
 
+// checkTeam gives a new team a random group. A path or a name could be used again by a team with other users.
 func (s *Share) checkTeam() error {
+	if s.Team && s.TeamGID == 0 {
+		s.TeamGID = SMBAccountGID + 1 + rand.Uint32N(providedIDs)
+	}
 	switch {
+	case s.TeamGID != 0 && (s.TeamGID <= SMBAccountGID || s.TeamGID > SMBAccountGID+providedIDs):
+		return fmt.Errorf("the team's group must be between %d and %d; omit it to get a new group", SMBAccountGID+1, SMBAccountGID+providedIDs)
 	case s.Team && s.PerUser():
 		return errors.New("a share with a directory for each user cannot be a team share")
 	case s.Team && s.Options["force group"] != "":

@@ -39,12 +39,13 @@ const SMBAccountGID = 2_001_000_000
 
 // SMBAccountUID returns the ID of an account that the gateways provide. It depends only on the name, so a
 // user who is added again owns the same files. The calculation is part of the stored format.
-func SMBAccountUID(name string) uint32 { return derivedID(strings.ToLower(name)) }
-
-func derivedID(text string) uint32 {
-	sum := sha256.Sum256([]byte(text))
-	return SMBAccountGID + 1 + binary.BigEndian.Uint32(sum[:])%(1<<27)
+func SMBAccountUID(name string) uint32 {
+	sum := sha256.Sum256([]byte(strings.ToLower(name)))
+	return SMBAccountGID + 1 + binary.BigEndian.Uint32(sum[:])%providedIDs
 }
+
+// providedIDs is the number of IDs after SMBAccountGID that are reserved for accounts and teams.
+const providedIDs = 1 << 27
 
 // Hash decrypts the NTOWFv1 hash of the password ([MS-NLMP] 3.3.1) with the secret from
 // [Conn.Secret].

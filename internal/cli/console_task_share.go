@@ -117,7 +117,9 @@ func (t *task) planExportedFolder(ctx context.Context, dir remote) ([]console.In
 		if owner, err = parseOwner(ctx, text); err != nil {
 			return nil, wrongIf("owner", err)
 		}
-		mode = "2770"
+		if mode = "2770"; owner.gid == admin.SMBAccountGID { // all SMB users without a Unix account have this group
+			mode = "700"
+		}
 	}
 	fi, err := t.lstat(ctx, dir)
 	switch {
@@ -331,19 +333,12 @@ func (t *task) planShareAdd(ctx context.Context, f *files, accounts *smbAccounts
 	if err != nil {
 		return wrongIf("folder", err)
 	}
-	hasTeam, err := dir.HasTeam(ctx)
-	if err != nil {
-		return err
-	}
 	old, prepares := findShare(accounts.Shares, s.Name), !dir.Exists() || t.Answers["team"] != ""
-	if s.Team = prepares || hasTeam; old != nil && !prepares {
-		s.Team = old.Team
+	if s.Team = prepares; old != nil && !prepares {
+		s.Team, s.TeamGID = old.Team, old.TeamGID
 	}
 	if old != nil && len(changedSettings(shareSettings(old), shareSettings(s))) > 0 {
 		return wrongf("name", "A share named %s exists with other settings. Enter another name, or edit that share under Exports and shares.", s.Name)
-	}
-	if !prepares && hasTeam && old == nil {
-		return wrongf("team", "The folder belongs to a team, and this share's users would get access to all its files. Tick this box, or choose another folder.")
 	}
 	if !prepares {
 		if err := accounts.checkAccess(ctx, dir, nil, s); isUnusable(err) {

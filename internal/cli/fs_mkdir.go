@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
 type mkdirOptions struct {
@@ -107,11 +108,36 @@ func (o *mkdirOptions) setAccess(v *client.Volume, name string, mode fs.FileMode
 	if o.owner != "" {
 		err = dir.Chown(".", owner.uid, owner.gid)
 	}
+	if err == nil && o.mode != "" && owner.gid >= 0 {
+		err = admitGroup(dir, uint16(mode>>3&0o7))
+	}
 	if err == nil && o.mode != "" {
 		err = dir.Chmod(".", mode|fi.Mode()&fs.ModeSetgid) // as in mkdir(1), an inherited setgid bit stays
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("setting its owner and mode failed: %w", withoutPath(err)), withoutPath(v.Remove(name)))
+	}
+	return nil
+}
+
+// admitGroup gives the owning group permissions in the ACLs that a new directory has inherited. Its mode sets
+// only their mask.
+func admitGroup(dir *client.Volume, perm uint16) error {
+	for _, name := range []string{acl.Access, acl.Default} {
+		value, err := dir.GetXattr(".", name)
+		if errors.Is(err, ashlar.NoAttr) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		list, err := acl.Parse(value)
+		if err != nil {
+			return err
+		}
+		list.Find(acl.Group).Perm = perm
+		if err := dir.SetXattr(".", name, list.Encode(), 0); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 func newShareCmd(g *global) *cobra.Command {
@@ -207,15 +206,13 @@ func (o *shareFlags) store(ctx context.Context, f *files, change *shareChange) e
 	old := findShare(change.accounts.Shares, s.Name)
 	if old != nil && taken(old) != nil {
 		return taken(old)
+	} else if old != nil {
+		s.TeamGID = old.TeamGID
 	}
 	if err := change.check(ctx, f, false, o.skipCheck || old != nil); err != nil {
 		return err
 	}
-	var effects weakening.Effects
-	if change.grants || old == nil && s.Team && change.dir.Exists() { // the directory may belong to a team with other users
-		effects.Addf("the users of share %s get access to all files in %s, regardless of their owners", s.Name, s.Source())
-	}
-	if err := change.g.confirm(effects); err != nil {
+	if err := change.g.confirm(change.effects()); err != nil {
 		return err
 	}
 	if err := change.prepare(ctx); err != nil {

@@ -243,7 +243,7 @@ func (s *smbAccounts) checkUser(ctx context.Context, dir *sharedir.Dir, share *a
 	}
 	user := *account
 	if share.Team {
-		user.GID, user.Groups = share.TeamGID(), append(slices.Clone(user.Groups), user.GID)
+		user.GID, user.Groups = share.TeamGID, append(slices.Clone(user.Groups), user.GID)
 	}
 	write := !share.ReadOnly && share.Options["read list"] == ""
 	obstacle, err := dir.Obstacle(ctx, user, write)

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb/sharedir"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 // shareChange makes sure that the users of a new or changed share can use it.
@@ -25,6 +26,9 @@ type shareChange struct {
 // check changes nothing. With regrant, a team gets access to all files, even if it has the directory already.
 func (c *shareChange) check(ctx context.Context, f *files, regrant, skipUsers bool) (err error) {
 	s := c.now
+	if err := s.Check(); err != nil { // which gives a new team its group
+		return err
+	}
 	fixed, _ := s.SplitPath()
 	r := remoteAt(s.Volume, fixed)
 	moved := c.was == nil || c.was.Source() != s.Source()
@@ -43,7 +47,7 @@ func (c *shareChange) check(ctx context.Context, f *files, regrant, skipUsers bo
 		return err
 	}
 	if c.prepares && c.dir.Exists() {
-		has, err := c.dir.HasTeam(ctx)
+		has, err := c.dir.HasTeam(ctx, s.TeamGID)
 		if c.grants = regrant || !has; err != nil {
 			return err
 		}
@@ -66,6 +70,14 @@ func (c *shareChange) check(ctx context.Context, f *files, regrant, skipUsers bo
 	return err
 }
 
+// effects describes the access to existing files that prepare would give.
+func (c *shareChange) effects() (e weakening.Effects) {
+	if c.grants {
+		e.Addf("the users of share %s get access to all files in %s, regardless of their owners", c.now.Name, c.now.Source())
+	}
+	return e
+}
+
 // prepare gives a team its directory, and reports each change of existing permissions.
 func (c *shareChange) prepare(ctx context.Context) error {
 	if !c.prepares {
@@ -73,17 +85,21 @@ func (c *shareChange) prepare(ctx context.Context) error {
 	}
 	g, s := c.g, c.now
 	if !c.dir.Exists() {
-		if err := c.dir.Create(ctx, func(dir string) { g.onUndoMkdir(s.Volume, dir) }); err != nil {
+		if err := c.dir.Create(ctx, s.TeamGID, func(dir string) { g.onUndoMkdir(s.Volume, dir) }); err != nil {
 			return err
 		}
 		g.sayf("created %s for the users of the share", s.Source())
 	} else if c.grants {
-		if err := c.dir.Grant(ctx); err != nil {
+		skipped, err := c.dir.Grant(ctx, s, c.accounts.Shares)
+		if err != nil {
 			return err
 		}
 		g.sayf("the users of the share may now read and change %s and all its files", s.Source())
+		for _, dir := range skipped {
+			g.sayf("except for %s, which belongs to another team", dir)
+		}
 	}
-	parents, err := c.dir.OpenParents(ctx)
+	parents, err := c.dir.OpenParents(ctx, s.TeamGID)
 	if len(parents) > 0 {
 		g.sayf("the share may now pass through %s, whose other files stay closed to its users", strings.Join(parents, " and "))
 	}

@@ -83,12 +83,12 @@ func (o *shareSetFlags) run(g *global, c *cobra.Command, name string) error {
 			if err := o.apply(c, s); err != nil {
 				return err
 			}
-			now = *s
-			change := &shareChange{g: g, accounts: accounts, was: &was, now: &now}
+			change := &shareChange{g: g, accounts: accounts, was: &was, now: s}
 			if err := change.check(ctx, f, o.share.Team, o.skipCheck); err != nil {
 				return err
 			}
-			if err := g.confirm(append(weakening.Share(&was, &now), lostAccess(&was, &now)...)); err != nil {
+			now = *s
+			if err := g.confirm(slices.Compact(slices.Concat(change.effects(), weakening.Share(&was, &now), lostAccess(&was, &now)))); err != nil {
 				return err
 			}
 			return change.prepare(ctx)

@@ -170,7 +170,7 @@ var smbPrivilegeKind = &kind[admin.SMBGrant]{
 }
 
 var shareKind = &kind[admin.Share]{
-	kindInfo: kindInfo{name: "share", stage: Services, required: []string{"name", "volume", "path"}, rehearsed: true},
+	kindInfo: kindInfo{name: "share", stage: Services, required: []string{"name", "volume", "path"}, kept: []string{"team_gid"}, rehearsed: true},
 	nameOf:   func(s *admin.Share) string { return s.Name },
 	fold:     func(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) },
 	read:     func(ctx context.Context, c *cluster) ([]admin.Share, error) { return admin.ReadShares(ctx, c.docs) },
@@ -190,7 +190,7 @@ var shareKind = &kind[admin.Share]{
 
 // needTeamDirectory makes the change give a new team share its directory. Opening existing files to the team is risky.
 func (r *review) needTeamDirectory(ctx context.Context, want, have *admin.Share) error {
-	if have != nil && have.Team && have.Source() == want.Source() {
+	if have != nil && have.Team && have.Source() == want.Source() && have.TeamGID == want.TeamGID {
 		return nil
 	}
 	exists, err := r.claimDirectory(ctx, directory{want.Volume, want.Path})
@@ -214,8 +214,8 @@ func (r *review) needTeamDirectory(ctx context.Context, want, have *admin.Share)
 	if err != nil {
 		return err
 	}
-	inUse := slices.ContainsFunc(shares, func(s admin.Share) bool { return s.Team && s.Source() == want.Source() })
-	if has, err := dir.HasTeam(ctx); has && !inUse || err != nil || have != nil { // weakening.Share reports an update
+	inUse := slices.ContainsFunc(shares, func(s admin.Share) bool { return s.Team && s.TeamGID == want.TeamGID })
+	if has, err := dir.HasTeam(ctx, want.TeamGID); has && !inUse || err != nil || have != nil { // weakening.Share reports an update
 		return err
 	}
 	return r.risky("the share's users get access to all files in " + directory{want.Volume, want.Path}.String() + ", regardless of their owners")
@@ -227,14 +227,18 @@ func (c *cluster) prepareTeam(ctx context.Context, s *admin.Share) error {
 	if err != nil {
 		return err
 	}
-	has, err := dir.HasTeam(ctx)
+	shares, err := admin.ReadShares(ctx, c.docs)
+	if err != nil {
+		return err
+	}
+	has, err := dir.HasTeam(ctx, s.TeamGID)
 	if !dir.Exists() {
-		err = dir.Create(ctx, func(string) {})
+		err = dir.Create(ctx, s.TeamGID, func(string) {})
 	} else if err == nil && !has {
-		err = dir.Grant(ctx)
+		_, err = dir.Grant(ctx, s, shares)
 	}
 	if err == nil {
-		_, err = dir.OpenParents(ctx)
+		_, err = dir.OpenParents(ctx, s.TeamGID)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ func (h *head) provideAccounts(ctx context.Context, users []admin.SMBUser, share
 	records := accountRecords(users, found)
 	for _, s := range shares {
 		if s.Team {
-			addGroupRecords(records, s.TeamGroup(), s.TeamGID())
+			addGroupRecords(records, s.TeamGroup(), s.TeamGID)
 		}
 	}
 	changed, problem := syncRecords(userDB, records)
@@ -90,7 +90,7 @@ func findTeams(ctx context.Context, shares []admin.Share) (lacks error) {
 		return err
 	}
 	for _, s := range shares {
-		if s.Team && found[s.TeamGroup()] != s.TeamGID() {
+		if s.Team && found[s.TeamGroup()] != s.TeamGID {
 			lacks = errors.Join(lacks, fmt.Errorf("%s the group of its team is unknown: %s", shareProblem(s.Name), userDBAdvice))
 		}
 	}

@@ -16,8 +16,12 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb/sharedir"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
 // write replaces a file that has another text.
@@ -88,7 +92,9 @@ func (h *head) findDirs(shares []admin.Share) error {
 			if errors.Is(err, syscall.EACCES) { // root gets EACCES only for a denied link
 				lacks = errors.Join(lacks, fmt.Errorf("share %s is closed because %s or one of its parents is a symbolic link: restore the directory, or run `ashlar share remove '%[1]s'`", s.Name, s.Source()))
 			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
-				lacks = errors.Join(lacks, fmt.Errorf("%s the directory %s does not exist; create it, or run `ashlar share remove '%s'`", shareProblem(s.Name), s.Source(), s.Name))
+				lacks = errors.Join(lacks, fmt.Errorf("%s the directory %s does not exist; create it or rename it back, or change the share with `ashlar share set '%s' --path`", shareProblem(s.Name), s.Source(), s.Name))
+			} else if err == nil && s.Team && lacksTeam(sharePath(&s), s.TeamGID) {
+				lacks = errors.Join(lacks, fmt.Errorf("the team of share %s cannot use %s, which may have been replaced: rename the original back, or run `ashlar share set '%[1]s' --team --force`", s.Name, s.Source()))
 			}
 		}
 		return nil, lacks
@@ -97,6 +103,17 @@ func (h *head) findDirs(shares []admin.Share) error {
 	case <-time.After(probeEvery): // a mount waits for the masters, and a head does not
 		return nil
 	}
+}
+
+// lacksTeam reports whether the default ACL of a directory is known not to name a team's group.
+func lacksTeam(dir string, gid uint32) bool {
+	value := make([]byte, 64<<10) // the largest extended attribute
+	n, err := unix.Getxattr(dir, acl.Default, value)
+	if err != nil {
+		return errors.Is(err, unix.ENODATA)
+	}
+	list, err := acl.Parse(value[:n])
+	return err == nil && !sharedir.NamesTeam(list, gid)
 }
 
 // applyShares writes smb.conf, and takes from clients what they may have no more.

@@ -59,7 +59,7 @@ func closing(was *admin.Share, shares []admin.Share) string {
 		return "close-share"
 	}
 	switch s := &shares[i]; {
-	case s.Source() != was.Source(), s.Mode != was.Mode, s.Team != was.Team, was.ClientsCache() && !s.ClientsCache(),
+	case s.Source() != was.Source(), s.Mode != was.Mode, s.Team != was.Team, s.TeamGID != was.TeamGID, was.ClientsCache() && !s.ClientsCache(),
 		s.ReadOnly && !was.ReadOnly, was.Guest && !s.Guest, !maps.Equal(s.Options, was.Options):
 		return "close-share"
 	case !slices.Equal(s.Users, was.Users):

@@ -20,7 +20,7 @@ func Share(was, now *admin.Share) (e Effects) {
 	} else if added := missingFrom(lowered(was.Users), lowered(now.Users)); len(was.Users) > 0 && len(added) > 0 {
 		e.Addf("share %s also admits %s", was.Name, strings.Join(added, ", "))
 	}
-	if now.Team && (!was.Team || was.Source() != now.Source()) {
+	if now.Team && (!was.Team || was.Source() != now.Source() || was.TeamGID != now.TeamGID) {
 		e.Addf("the users of share %s get access to all files in %s, regardless of their owners", was.Name, now.Source())
 	}
 	if was.ReadOnly && !now.ReadOnly {

@@ -9,10 +9,12 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/browser"
 	"github.com/ashlarfs/ashlar/test/integration/address"
@@ -126,6 +128,9 @@ func TestTheUsersOfAShareCanWorkInIt(t *testing.T) {
 		{"a new object never replaces another", takenNames},
 		{"a failed export leaves nothing behind", failedExport},
 		{"a quota gets the limits that the form shows", prefilledQuota},
+		{"a later team at the same path gets no earlier files", reusedPath},
+		{"a replaced folder of an inner team is reported", replacedInnerFolder},
+		{"an NFS folder admits exactly its owner and group", exportedFolderOwners},
 	} {
 		if t.Log(part.name); !t.Failed() { // each part builds on the earlier ones
 			part.run(o)
@@ -282,6 +287,64 @@ func failedExport(o *office) {
 	o.submit()
 	o.on(o.Client, fmt.Sprintf(`nfs-cp /etc/passwd 'nfs://%s/main/team/out/file?uid=2001&gid=2001'
 		! nfs-cp /etc/passwd 'nfs://%[1]s/main/team/out/other?uid=2002&gid=2002'`, o.Nodes[1].Addr))
+}
+
+// shareWith runs the task for a new folder and a user who exists.
+func (o *office) shareWith(folder, user string) {
+	o.t.Helper()
+	o.begin("share")
+	o.fill("#q-folder", folder, "#q-user", user)
+	o.submit()
+}
+
+func reusedPath(o *office) {
+	o.shareWith("company", "dave")
+	o.shareWith("company/dept", "carol")
+	o.can("dept", "carol", "put /etc/passwd salaries")
+	o.sh("ashlar snapshot create main@earlier")
+	listed, _ := o.smb("dept", "carol", "allinfo salaries")
+	version := regexp.MustCompile(`@GMT-[0-9.-]+`).FindString(listed)
+	o.can("dept", "carol", "get "+version+"/salaries /dev/null")
+	o.sh("ashlar share remove dept")
+	o.can("company", "dave", "rename dept archive")
+
+	o.shareWith("company/dept", "bob")
+	o.can("dept", "bob", "put /etc/passwd new")
+	// Samba does not find a previous version that the user may not open.
+	if out, _ := o.smb("dept", "bob", "get "+version+"/salaries /dev/null"); !strings.Contains(out, "NT_STATUS_OBJECT_NAME_NOT_FOUND") {
+		o.t.Fatalf("bob asks for the file of the earlier team: %s", out)
+	}
+}
+
+func replacedInnerFolder(o *office) {
+	reports := func(text string) func() bool {
+		return func() bool { return strings.Contains(o.sh("ashlar smb status || true"), text) }
+	}
+	o.can("company", "dave", "rename dept moved; mkdir dept")
+	check(o.t, harness.Await(o.t.Context(), "the replaced folder is reported", reports("the team of share dept cannot use main:/company/dept")))
+	o.sh("ashlar share set company --team --force")
+	o.cannot("company", "dave", "get moved/new /dev/null")
+	o.can("company", "dave", "rmdir dept; rename moved dept")
+	check(o.t, harness.Await(o.t.Context(), "the problem has ended", func() bool { return !reports("cannot use")() }))
+	o.can("dept", "bob", "get new /dev/null")
+}
+
+func exportedFolderOwners(o *office) {
+	export := func(folder, owner string) {
+		o.begin("share")
+		o.Follow(`.choice [href*="variant=nfs"]`)
+		o.fill("#q-folder", folder, "#q-clients", o.Client.Addr.String(), "#q-owner", owner)
+		o.submit()
+	}
+	url := func(file string, uid, gid uint32) string {
+		return fmt.Sprintf("'nfs://%s/main/%s?uid=%d&gid=%d'", o.Nodes[1].Addr, file, uid, gid)
+	}
+	export("company/nfs", "1500:1500") // it inherits the team's ACL
+	o.on(o.Client, "nfs-cp /etc/passwd "+url("company/nfs/first", 1501, 1500)+"; nfs-cat "+url("company/nfs/first", 1502, 1500))
+
+	export("of-carol", "carol") // all SMB users without a Unix account have her group
+	o.on(o.Client, "nfs-cp /etc/passwd "+url("of-carol/private", admin.SMBAccountUID("carol"), admin.SMBAccountGID))
+	o.cannot("all", "bob", "get of-carol/private /dev/null")
 }
 
 func prefilledQuota(o *office) {
