@@ -19,17 +19,22 @@ const (
 	// retryShort replaces retryLong for a check of the store, and while the server has never responded.
 	// The address is then more likely wrong than the server down.
 	retryShort = 16 * time.Second
-	// retryOfProbe replaces retryLong in [Probe].
-	retryOfProbe = 2 * time.Second
 	// noticeAfter is how long a request fails before it is reported, and noticeEvery the interval between reports.
 	noticeAfter = 2 * time.Second
 	noticeEvery = time.Minute
 )
 
-// checkKey marks the context of a check for which a user waits. Its value is the time for which requests are repeated.
+// checkKey marks the context of a check for which a user waits. Its value is a checkLimits.
 type checkKey struct{}
 
-func isCheck(ctx context.Context) bool { return ctx.Value(checkKey{}) != nil }
+// checkLimits replace retryLong and stallTimeout in a check.
+type checkLimits struct{ retry, stall time.Duration }
+
+var (
+	// The first write to a bucket can be slow. A new SeaweedFS server takes more than 15 seconds.
+	prepareLimits = checkLimits{retry: retryShort, stall: 45 * time.Second}
+	probeLimits   = checkLimits{retry: 2 * time.Second, stall: 15 * time.Second}
+)
 
 // retrier repeats the requests of one store.
 type retrier struct {
@@ -77,8 +82,8 @@ func (r *retrier) retry(ctx context.Context, s Store, temporary func(error) bool
 }
 
 func (r *retrier) retryLimit(ctx context.Context) time.Duration {
-	if limit, ok := ctx.Value(checkKey{}).(time.Duration); ok {
-		return limit
+	if limits, ok := ctx.Value(checkKey{}).(checkLimits); ok {
+		return limits.retry
 	}
 	if !r.responded.Load() {
 		return retryShort

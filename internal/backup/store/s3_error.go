@@ -180,7 +180,7 @@ func (b *bucket) connectionError(err error) error {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return fmt.Errorf("%w: check the host name, or give the server's CA with --ca-file", err)
 	}
-	if errors.Is(err, stallError(stallTimeoutOfCheck)) { // the user does not wait for another attempt
+	if stall, ok := errors.AsType[stallError](err); ok && stall != stallError(stallTimeout) { // the user does not wait for another attempt
 		return fmt.Errorf("%w: check the server and its address", err)
 	}
 	if errors.Is(err, http.ErrSchemeMismatch) {

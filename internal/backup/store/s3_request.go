@@ -30,8 +30,6 @@ const (
 	connectionsIdle = 40
 	// stallTimeout ends an attempt that transfers nothing. A slow transfer has no time limit.
 	stallTimeout = 2 * time.Minute
-	// stallTimeoutOfCheck replaces stallTimeout in a check of the store, for which a user waits.
-	stallTimeoutOfCheck = 15 * time.Second
 	// responseMax is the largest response. It is far above the size of any object of a backup.
 	responseMax = 1 << 30
 	// redirectsMax limits the changes of the region in one request.
@@ -139,8 +137,8 @@ func (b *bucket) attempt(ctx context.Context, via *route, r request, digest [sha
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stall := stallTimeout
-	if isCheck(ctx) {
-		stall = stallTimeoutOfCheck
+	if limits, ok := ctx.Value(checkKey{}).(checkLimits); ok {
+		stall = limits.stall
 	}
 	watchdog := time.AfterFunc(stall, func() { cancel(stallError(stall)) })
 	defer watchdog.Stop()

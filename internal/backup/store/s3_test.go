@@ -163,11 +163,11 @@ func (silentServer) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestACheckGivesUpSoonOnAServerThatNeverResponds(t *testing.T) {
-	for _, check := range []func(context.Context, Store) error{Prepare, Probe} {
+	for limit, check := range map[time.Duration]func(context.Context, Store) error{45 * time.Second: Prepare, 15 * time.Second: Probe} {
 		synctest.Test(t, func(t *testing.T) {
 			b, start := testBucket(t, "http://127.0.0.1", ""), time.Now()
 			b.http.Transport = silentServer{}
-			if err := check(t.Context(), b); !strings.Contains(fmt.Sprint(err), "the server has not responded") || time.Since(start) != stallTimeoutOfCheck {
+			if err := check(t.Context(), b); !strings.Contains(fmt.Sprint(err), "the server has not responded") || time.Since(start) != limit {
 				t.Errorf("after %v: %v", time.Since(start), err)
 			}
 		})

@@ -67,7 +67,7 @@ func Prepare(ctx context.Context, s Store) error {
 	if d, ok := s.(*directory); ok {
 		return d.prepare(ctx)
 	}
-	ctx = context.WithValue(ctx, checkKey{}, retryShort)
+	ctx = context.WithValue(ctx, checkKey{}, prepareLimits)
 	if err := s.Create(ctx, markerName, []byte(markerText)); err != nil && !IsArchived(err) {
 		return err
 	}
@@ -82,7 +82,7 @@ func Prepare(ctx context.Context, s Store) error {
 
 // Probe checks that a store responds and accepts its credentials. It writes nothing, and gives up within half a minute.
 func Probe(ctx context.Context, s Store) error {
-	_, err := s.List(context.WithValue(ctx, checkKey{}, retryOfProbe), markerName)
+	_, err := s.List(context.WithValue(ctx, checkKey{}, probeLimits), markerName)
 	return err
 }
 
