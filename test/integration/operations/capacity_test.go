@@ -48,8 +48,20 @@ func TestUnequalDisksStoreWhatDfPromisesAndARemovedSnapshotFreesSpace(t *testing
 	})
 	admin.Problem(wire.RiskPoolFilling, "pool default")
 
+	// Rebalancing may have used a disk's reserve, which the freed space then refills. The mount's df does not show that.
+	used := func() (mib int) {
+		for i := 1; i <= 3; i++ {
+			n, err := strconv.Atoi(strings.TrimSpace(c.n(i).Sh("df -m --output=used %s | tail -1", diskDir)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			mib += n
+		}
+		return mib
+	}
+	before := used()
 	client.Sh("rm %s/snapshot", mountDir)
-	harness.Eventually(t, "the overwritten blocks are free", func() bool { return df(t, client, "avail") >= 8 })
+	harness.Eventually(t, "both replicas of the overwritten blocks are free", func() bool { return before-used() >= 2*8 })
 	c.n(1).Sh("ashlar fs cat main:/file >%s/file", harness.SharedDir)
 	client.Sh("cmp /run/data %s/file; rm -r %s/fill", harness.SharedDir, mountDir)
 	admin.Healthy()
