@@ -173,7 +173,7 @@ func TestStatusTellsTheTruth(t *testing.T) {
 	disk := c.diskOf(victim)
 	step(t, "a node is paused", func() {
 		c.Dev("pause", victim)
-		c.says(5, "health: at risk", "node "+victim+" has been down for", "have one replica left", "re-replication of its data starts in", "for an example: ashlar why pg")
+		c.says(5, "health: at risk", "node "+victim+" has been down for", "have one replica left", "re-replication of its data starts in", "for details: ashlar why node "+victim)
 		c.why("has been down for", "node", victim)
 		w.see(wire.RiskNodeDown, "node/"+victim)
 		c.Dev("resume", victim)
