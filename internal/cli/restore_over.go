@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,7 +109,8 @@ func (p *fileReplacement) finish(ctx context.Context, discard bool) error {
 			return v.Sync()
 		}
 		widening, widens := errors.AsType[*client.WideningError](err)
-		if discard && widens && cmp.Or(v.Chmod(p.beside.name, 0), v.Remove(p.beside.name)) == nil { // the trash must not keep it open
+		// The copy loses its permissions first, so that nobody can read it in the trash.
+		if discard && widens && v.Lchmod(p.beside.name, 0) == nil && v.Remove(p.beside.name) == nil {
 			return explainWidening(p.target.volume, widening)
 		} else if widens {
 			err = failf(ashlar.Conflict, "more users could access it (%s)", widening.Files[0].Change)
