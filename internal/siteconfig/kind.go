@@ -33,6 +33,8 @@ type kindInfo struct {
 	required []string
 	// kept lists the settings that keep their value if a file omits them. Others return to their default.
 	kept []string
+	// assigned are like kept, but are exported only if the cluster has given them a value.
+	assigned []string
 	// secrets are like kept, but are never shown in a difference, and exported only on request.
 	secrets []string
 	// fixed lists the settings that cannot change.
@@ -96,7 +98,7 @@ func (k *kind[T]) names(item *T) (name, id string) {
 func (k *kind[T]) decode(raw rawItem, have *T) (*T, error) {
 	v := defaultOf(reflect.TypeFor[T]())
 	for _, f := range fieldsOf(v.Type()) {
-		if have != nil && (slices.Contains(k.kept, f.key) || slices.Contains(k.secrets, f.key)) {
+		if have != nil && (slices.Contains(k.kept, f.key) || slices.Contains(k.assigned, f.key) || slices.Contains(k.secrets, f.key)) {
 			v.FieldByIndex(f.index).Set(reflect.ValueOf(have).Elem().FieldByIndex(f.index))
 		}
 	}

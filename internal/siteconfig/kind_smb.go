@@ -170,7 +170,7 @@ var smbPrivilegeKind = &kind[admin.SMBGrant]{
 }
 
 var shareKind = &kind[admin.Share]{
-	kindInfo: kindInfo{name: "share", stage: Services, required: []string{"name", "volume", "path"}, kept: []string{"team_gid"}, rehearsed: true},
+	kindInfo: kindInfo{name: "share", stage: Services, required: []string{"name", "volume", "path"}, assigned: []string{"team_gid"}, rehearsed: true},
 	nameOf:   func(s *admin.Share) string { return s.Name },
 	fold:     func(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) },
 	read:     func(ctx context.Context, c *cluster) ([]admin.Share, error) { return admin.ReadShares(ctx, c.docs) },
