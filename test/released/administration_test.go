@@ -3,6 +3,7 @@
 package released
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -42,10 +43,15 @@ func recoveryKeyStillWorks(t *testing.T, c *Cluster) {
 	}
 }
 
-func smbAccountIsStillRequested(t *testing.T, c *Cluster) {
+// smbAccountsAreStillRequested checks which users get a Unix account. byDefault means that the stored commit
+// also created one for a user who was added without --create-account.
+func smbAccountsAreStillRequested(t *testing.T, c *Cluster, byDefault bool) {
 	t.Helper()
-	if out := c.fixture(t).Ashlar("config", "export"); strings.Count(out, "create_account = true") != 1 {
-		t.Errorf("want one SMB user with create_account:\n%s", out)
+	out := c.fixture(t).Ashlar("config", "export")
+	for user, want := range map[string]bool{"carol": true, "alice": byDefault} {
+		if !strings.Contains(out, fmt.Sprintf("name = %q\ncreate_account = %t", user, want)) {
+			t.Errorf("want SMB user %s with create_account = %t:\n%s", user, want, out)
+		}
 	}
 }
 

@@ -90,7 +90,7 @@ func opens(t *testing.T, archive string) {
 		recoveryKeyStillWorks(t, c)
 	}
 	if strings.Contains(commands, "smb user add --create-account") { // these commits also record pools in backups
-		smbAccountIsStillRequested(t, c)
+		smbAccountsAreStillRequested(t, c, strings.Contains(commands, "share add --team"))
 		backupStillAssignsPools(t, c)
 	}
 	if strings.Contains(commands, "upgrade status") { // this release may have further capabilities
