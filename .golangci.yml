@@ -26,7 +26,8 @@ linters:
     revive:
       rules:
         - name: exported
-          arguments: [disableStutteringCheck]
+          # The methods of an interface are documented at the interface.
+          arguments: [disableStutteringCheck, disableChecksOnMethods]
         - name: package-comments
         - name: context-as-argument
         - name: error-naming

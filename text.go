@@ -59,7 +59,6 @@ func plain(s string) bool {
 // different encodings.
 type Name string
 
-// MarshalJSON implements json.Marshaler.
 func (n Name) MarshalJSON() ([]byte, error) {
 	b := []byte{'"'}
 	for s := string(n); s != ""; {

@@ -106,12 +106,10 @@ func (c *Conn) Close() { c.wire().Close() }
 // fetches the secret from the masters. With any other key, it returns nil.
 func (c *Conn) Secret(ctx context.Context) ([]byte, error) { return c.wire().Secret(ctx) }
 
-// Documents implements [ashlar.DocumentReader].
 func (c *Conn) Documents(ctx context.Context, prefix string) (docs []ashlar.Document, revision uint64, err error) {
 	return c.wire().Documents(ctx, prefix)
 }
 
-// PutDocuments implements [ashlar.DocumentStore].
 func (c *Conn) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
 	return c.wire().PutDocuments(ctx, docs...)
 }

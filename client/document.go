@@ -9,7 +9,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Documents implements [ashlar.DocumentReader].
 func (c *Client) Documents(ctx context.Context, prefix string) (docs []ashlar.Document, revision uint64, err error) {
 	return c.adminConn().Documents(ctx, prefix)
 }
@@ -19,7 +18,6 @@ func (c *Client) Document(ctx context.Context, name string) (ashlar.Document, er
 	return state.Find(ctx, c, name)
 }
 
-// PutDocuments implements [ashlar.DocumentStore].
 func (c *Client) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
 	return c.adminConn().PutDocuments(ctx, docs...)
 }
@@ -30,7 +28,6 @@ func (c *Client) PutDocumentsIn(ctx context.Context, session ashlar.SessionID, d
 	return c.meta.DoIn(ctx, session, ashlar.Cred{Checked: true}, adminconn.PutMessage(docs), &wire.DocumentsReply{})
 }
 
-// WatchDocuments implements [ashlar.DocumentStore].
 func (c *Client) WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error) {
 	return c.adminConn().WatchDocuments(ctx, prefix, revision)
 }

@@ -136,15 +136,12 @@ func (m *mastering) gone(power bool) {
 	}
 }
 
-// Session implements file.Meta.
 func (m *mastering) Session() ashlar.SessionID { return m.session }
 
-// Do implements file.Meta.
 func (m *mastering) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
 	return m.DoIn(ctx, 0, cred, body, reply)
 }
 
-// DoIn implements file.Meta.
 func (m *mastering) DoIn(_ context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	if _, ok := body.(*wire.WatchDocumentNames); ok {
 		return ashlar.Unsupported // like a leader before 0.14.0
@@ -386,10 +383,8 @@ func (d *layers) loseUnsynced() {
 	}
 }
 
-// LastLoss implements imageData.
 func (*layers) LastLoss(context.Context, ashlar.PGID) (ashlar.Epoch, error) { return 0, nil }
 
-// ReadAt implements blockdev.Data.
 func (d *layers) ReadAt(_ context.Context, ref *object.Ref, p []byte, off uint64) error {
 	return d.m.request(func() error {
 		stack := d.stack(ref.Layer)
@@ -406,17 +401,14 @@ func (d *layers) ReadAt(_ context.Context, ref *object.Ref, p []byte, off uint64
 	})
 }
 
-// WriteAt implements blockdev.Data.
 func (d *layers) WriteAt(_ context.Context, ref *object.Ref, p []byte, off uint64, flags uint32) error {
 	return d.change(ref, p, off, uint64(len(p)), flags)
 }
 
-// Zero implements blockdev.Data.
 func (d *layers) Zero(_ context.Context, ref *object.Ref, off, n uint64) error {
 	return d.change(ref, nil, off, n, 0)
 }
 
-// SyncGroups implements blockdev.Data.
 func (d *layers) SyncGroups(_ context.Context, ref *object.Ref, groups []ashlar.PGID) error {
 	return d.m.request(func() error {
 		if l := d.layer(ref.Layer); len(groups) > 0 {
@@ -426,7 +418,6 @@ func (d *layers) SyncGroups(_ context.Context, ref *object.Ref, groups []ashlar.
 	})
 }
 
-// Seek implements blockdev.Data.
 func (d *layers) Seek(ctx context.Context, ref *object.Ref, off, size uint64, hole bool) (uint64, error) {
 	runs, err := d.Data(ctx, ref, off, size-off)
 	switch {
@@ -442,7 +433,6 @@ func (d *layers) Seek(ctx context.Context, ref *object.Ref, off, size uint64, ho
 	return runs[0][0], nil
 }
 
-// Data implements blockdev.Data.
 func (d *layers) Data(_ context.Context, ref *object.Ref, off, n uint64) (runs [][2]uint64, err error) {
 	err = d.m.request(func() error {
 		stack := d.stack(ref.Layer)
@@ -452,7 +442,6 @@ func (d *layers) Data(_ context.Context, ref *object.Ref, off, n uint64) (runs [
 	return runs, err
 }
 
-// Changed implements blockdev.Data.
 func (d *layers) Changed(_ context.Context, ref, than *object.Ref, off, n uint64) (runs [][2]uint64, err error) {
 	err = d.m.request(func() error {
 		a, b := d.stack(ref.Layer), d.stack(than.Layer)

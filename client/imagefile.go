@@ -116,12 +116,10 @@ func (d *fileDevice) BlockSize() uint32      { return fileBlock }
 func (d *fileDevice) Resized(size uint64)    { d.size.Store(size) }
 func (d *fileDevice) Ended() <-chan struct{} { return d.ctx.Done() }
 
-// End implements device.
 func (d *fileDevice) End() {
 	d.end(ashlar.E("image", ashlar.NoSession, "", errLockLost))
 }
 
-// Close implements device.
 func (d *fileDevice) Close(ctx context.Context) error {
 	d.gate.Lock()
 	defer d.gate.Unlock()
@@ -167,7 +165,6 @@ func (d *fileDevice) checkPath(ctx context.Context) error {
 	return err
 }
 
-// ReadAt implements device.
 func (d *fileDevice) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	if err := d.check("read", off, uint64(len(p))); err != nil {
 		return err
@@ -220,7 +217,6 @@ func (d *fileDevice) dropPrivileges(ctx context.Context, n uint64) error {
 	return d.h.DropPrivileges(ctx, d.v.cred, 0, 0)
 }
 
-// CompareAndWrite implements device.
 func (d *fileDevice) CompareAndWrite(ctx context.Context, old, new []byte, off uint64) (equal bool, err error) {
 	if len(old) != len(new) || d.readOnly {
 		return false, ashlar.E("compare and write", ashlar.Invalid, "", nil)
@@ -234,7 +230,6 @@ func (d *fileDevice) CompareAndWrite(ctx context.Context, old, new []byte, off u
 	return true, d.answer(d.ctx, d.write(d.ctx, new, off, false))
 }
 
-// Zero implements device.
 func (d *fileDevice) Zero(_ context.Context, off, n uint64) error {
 	return d.change("zero", off, n, func(ctx context.Context) error {
 		if err := d.dropPrivileges(ctx, n); err != nil {
@@ -244,10 +239,8 @@ func (d *fileDevice) Zero(_ context.Context, off, n uint64) error {
 	})
 }
 
-// Sync implements device.
 func (d *fileDevice) Sync(ctx context.Context) error { return d.answer(ctx, d.h.Sync(ctx, true)) }
 
-// Data implements device.
 func (d *fileDevice) Data(ctx context.Context, off, n uint64) (runs [][2]uint64, err error) {
 	if err := d.check("data", off, n); err != nil {
 		return nil, err

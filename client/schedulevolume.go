@@ -64,7 +64,6 @@ type clonedInstead struct{ cause error }
 // clonedText begins the text of a clonedInstead.
 const clonedText = "its newest snapshot is only a clone, which is not write-protected: "
 
-// Error implements error.
 func (c clonedInstead) Error() string { return clonedText + c.cause.Error() }
 
 func (t volumeSeries) remove(ctx context.Context, s ScheduledSnapshot) error {

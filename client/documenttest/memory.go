@@ -25,7 +25,6 @@ type Memory struct {
 	BeforePut func()
 }
 
-// Documents implements ashlar.DocumentStore.
 func (m *Memory) Documents(_ context.Context, prefix string) ([]ashlar.Document, uint64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -40,7 +39,6 @@ func (m *Memory) Documents(_ context.Context, prefix string) ([]ashlar.Document,
 	return out, m.revision, nil
 }
 
-// PutDocuments implements ashlar.DocumentStore.
 func (m *Memory) PutDocuments(_ context.Context, docs ...ashlar.Document) error {
 	if f := m.BeforePut; f != nil {
 		m.BeforePut = nil
@@ -75,7 +73,6 @@ func (m *Memory) PutDocuments(_ context.Context, docs ...ashlar.Document) error 
 	return nil
 }
 
-// WatchDocuments implements ashlar.DocumentStore.
 func (m *Memory) WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error) {
 	for {
 		m.mu.Lock()

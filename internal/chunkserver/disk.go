@@ -452,7 +452,6 @@ func (s *slots) with(slot replication.Slot, f func(place int)) {
 	}
 }
 
-// Begin implements replication.Slots.
 func (g groupSlots) Begin(e ashlar.Epoch, num uint64, rec *wire.Inflight) (replication.Slot, error) {
 	g.s.mu.Lock()
 	defer g.s.mu.Unlock()
@@ -463,18 +462,14 @@ func (g groupSlots) Begin(e ashlar.Epoch, num uint64, rec *wire.Inflight) (repli
 	return g.s.take(place), nil
 }
 
-// Expect implements replication.Slots.
 func (g groupSlots) Expect(slot replication.Slot, sum uint32) {
 	g.s.with(slot, func(place int) { g.s.t.Expect(place, sum) })
 }
 
-// Applied implements replication.Slots.
 func (g groupSlots) Applied(slot replication.Slot) { g.s.with(slot, g.s.t.Applied) }
 
-// Done implements replication.Slots.
 func (g groupSlots) Done(slot replication.Slot) { g.s.with(slot, g.s.t.Done) }
 
-// Free implements replication.Slots.
 func (g groupSlots) Free(slot replication.Slot) { g.s.with(slot, g.s.t.Free) }
 
 // restore returns what is noted of a group.

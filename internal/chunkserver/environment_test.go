@@ -55,7 +55,6 @@ type slowConn struct {
 	limit time.Duration
 }
 
-// Read implements net.Conn.
 func (c slowConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if err == nil {

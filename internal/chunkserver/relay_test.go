@@ -89,7 +89,6 @@ func (r *relay) lose() {
 	}
 }
 
-// Write implements net.Conn.
 func (c *heldConn) Write(b []byte) (int, error) {
 	c.r.mu.Lock()
 	defer c.r.mu.Unlock()
@@ -100,7 +99,6 @@ func (c *heldConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Close implements net.Conn.
 func (c *heldConn) Close() error {
 	c.r.mu.Lock()
 	defer c.r.mu.Unlock()
@@ -111,7 +109,6 @@ func (c *heldConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Read implements net.Conn.
 func (c *heldConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.r.mu.Lock()

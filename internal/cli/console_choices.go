@@ -115,7 +115,6 @@ func sourceOf(command string, f console.Field) choiceSource {
 	return sourcesByName[f.Name]
 }
 
-// Offers implements console.Commands.
 func (cc consoleCommands) Offers(ctx context.Context, call console.Call) map[string]console.Offer {
 	l := &choiceLookup{Call: call, g: newConsoleGlobal(cc.n, call, &console.Output{}), c: &cobra.Command{}}
 	l.c.SetContext(ctx)

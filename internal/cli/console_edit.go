@@ -27,7 +27,6 @@ type editor struct {
 	adjust func(call console.Call, flags map[string][]string)
 }
 
-// Current implements console.Commands.
 func (cc consoleCommands) Current(ctx context.Context, call console.Call) map[string]string {
 	e, ok := editors[call.Name]
 	if !ok || len(call.Args) < e.names {

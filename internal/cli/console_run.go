@@ -21,7 +21,6 @@ import (
 // consoleCommands implements console.Commands by offers.
 type consoleCommands struct{ n consoleNode }
 
-// List implements console.Commands.
 func (consoleCommands) List() map[string]*console.Command { return offered() }
 
 var offered = sync.OnceValue(describeOffers)
@@ -148,7 +147,6 @@ func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*glob
 	return g, c, err
 }
 
-// Text implements console.Commands.
 func (cc consoleCommands) Text(call console.Call) (string, error) {
 	g, _, err := cc.prepare(call, &console.Output{})
 	if err != nil {
@@ -157,7 +155,6 @@ func (cc consoleCommands) Text(call console.Call) (string, error) {
 	return g.command, nil
 }
 
-// Run implements console.Commands.
 func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *console.Output) error {
 	g, c, err := cc.prepare(call, out)
 	if err == nil {

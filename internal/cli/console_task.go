@@ -20,7 +20,6 @@ type task struct {
 	plan console.Plan
 }
 
-// Tasks implements console.Commands.
 func (cc consoleCommands) Tasks() (all []*console.Task) {
 	add := func(t console.Task, ask func(*task, context.Context) (*console.Questions, error), plan func(*task, context.Context) error) {
 		begin := func(r *console.Request) *task {

@@ -113,7 +113,6 @@ type textValue struct {
 	isPath     bool
 }
 
-// Set implements pflag.Value.
 func (v textValue) Set(s string) error {
 	switch {
 	case isBlank(s) && !v.mayBeEmpty:
@@ -127,7 +126,6 @@ func (v textValue) Set(s string) error {
 // durationValue is the value of a duration flag. It adds days, weeks and years to the units of pflag.
 type durationValue struct{ pflag.Value }
 
-// Set implements pflag.Value.
 func (v durationValue) Set(s string) error {
 	d, err := config.ParseDuration(s)
 	if err != nil {
@@ -155,7 +153,6 @@ type numberValue struct {
 	parse func(string) (uint64, error)
 }
 
-// Set implements pflag.Value.
 func (v numberValue) Set(s string) error {
 	if v.Value.Set(s) == nil {
 		return nil

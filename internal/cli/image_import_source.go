@@ -223,7 +223,6 @@ type progressReader struct {
 	bar *bar
 }
 
-// Read implements io.Reader.
 func (p progressReader) Read(b []byte) (int, error) {
 	n, err := p.r.Read(b)
 	p.bar.add(n)

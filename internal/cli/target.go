@@ -96,7 +96,6 @@ func (c configured) await(ctx context.Context) error {
 	return nil
 }
 
-// AllSessions implements tgtadm.Cluster.
 func (c configured) AllSessions(ctx context.Context) ([]ashlar.TargetSession, error) {
 	return c.AllTargetSessions(ctx)
 }

@@ -19,20 +19,16 @@ import (
 // tgtCluster is the cluster as the commands of tgt see it.
 type tgtCluster struct{ configured }
 
-// Cluster implements tgtadm.Cluster.
 func (c tgtCluster) Cluster() ashlar.ClusterID { return c.client.Cluster() }
 
-// Sessions implements tgtadm.Cluster.
 func (c tgtCluster) Sessions(ctx context.Context) ([]ashlar.TargetSession, error) {
 	return c.TargetSessions(ctx)
 }
 
-// EndSession implements tgtadm.Cluster.
 func (c tgtCluster) EndSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
 	return c.EndTargetSession(ctx, s, connection, all)
 }
 
-// Medium implements tgtadm.Cluster.
 func (c tgtCluster) Medium(ctx context.Context, source string) (tgtadm.Medium, error) {
 	i, err := c.client.SourceInfo(ctx, source)
 	if err != nil {
@@ -41,7 +37,6 @@ func (c tgtCluster) Medium(ctx context.Context, source string) (tgtadm.Medium, e
 	return tgtadm.Medium{Size: i.Size, BlockSize: i.BlockSize, UUID: i.UUID}, nil
 }
 
-// Unit implements tgtadm.Cluster.
 func (c tgtCluster) Unit(ctx context.Context, key string) (tgtadm.UnitState, error) {
 	s, _, err := units.State(ctx, c.Conn, key)
 	if err != nil {
@@ -50,7 +45,6 @@ func (c tgtCluster) Unit(ctx context.Context, key string) (tgtadm.UnitState, err
 	return tgtadm.UnitState{Prevented: len(s.Prevented) > 0, Protected: s.Mode&scsi.ModeWriteProtect != 0}, nil
 }
 
-// Portals implements tgtadm.Cluster.
 func (c tgtCluster) Portals(ctx context.Context) ([]tgtadm.Portal, error) {
 	all, err := admin.Gateways(ctx, c.Conn)
 	var out []tgtadm.Portal

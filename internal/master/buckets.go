@@ -68,7 +68,6 @@ type listingReader struct {
 	inodes, xattrs *kv.Cursor
 }
 
-// Get implements reader.
 func (r *listingReader) Get(k []byte) (value []byte, ok bool, err error) {
 	var c **kv.Cursor
 	switch key.KindOf(k) {

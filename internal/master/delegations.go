@@ -9,12 +9,10 @@ import (
 // gatewaySessions implements nfs.Sessions.
 type gatewaySessions struct{ l *lead }
 
-// MarkRecalling implements nfs.Sessions.
 func (g gatewaySessions) MarkRecalling(o *wire.Operation) error {
 	return g.l.admitted(o, func() { g.l.sessions[o.Session].recalls = true })
 }
 
-// AllRecalling implements nfs.Sessions.
 func (g gatewaySessions) AllRecalling(prefix string) bool {
 	g.l.sessMu.Lock()
 	defer g.l.sessMu.Unlock()

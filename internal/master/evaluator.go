@@ -100,7 +100,6 @@ func (l *lead) do(ctx context.Context, r *request) (wire.Message, error) {
 	}
 }
 
-// Change implements leader.Leader.
 func (l *lead) Change(ctx context.Context, eval leader.Transaction) error {
 	return l.changeFor(ctx, 0, eval)
 }
@@ -130,7 +129,6 @@ func (l *lead) barrier(ctx context.Context) error {
 	return err
 }
 
-// Confirm implements leader.Leader.
 func (l *lead) Confirm(ctx context.Context) error {
 	n := l.m.node.Load()
 	if !n.LeaseValid() {

@@ -11,7 +11,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Facts implements leader.Leader.
 func (l *lead) Facts(v *placement.View) *placement.Facts {
 	usage := map[ashlar.DiskID]placement.Usage{}
 	damaged := map[ashlar.DiskID]uint64{}

@@ -173,10 +173,8 @@ func (l *lead) start() {
 	}
 }
 
-// Term implements leader.Leader.
 func (l *lead) Term() *leader.Term { return l.info }
 
-// Call implements leader.Leader.
 func (l *lead) Call(ctx context.Context, addr string, request, reply wire.Message) error {
 	return l.m.cfg.RPC.Call(ctx, addr, request, reply)
 }
@@ -203,7 +201,6 @@ func (l *lead) stop() {
 	}
 }
 
-// Go implements leader.Leader.
 func (l *lead) Go(f func()) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -175,7 +175,6 @@ func (l *lead) recalls(ctx context.Context, q *wire.WatchLeases) (*wire.LeaseRec
 	}
 }
 
-// ChangeCached implements leader.Leader.
 func (l *lead) ChangeCached(ctx context.Context, eval leader.Transaction) error {
 	for {
 		_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {

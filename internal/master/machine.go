@@ -126,16 +126,12 @@ func timeRecord(now int64) []byte {
 	return binary.LittleEndian.AppendUint64(append(make([]byte, 0, 9), 1), uint64(now))
 }
 
-// AppliedIndex implements consensus.StateMachine.
 func (a *machine) AppliedIndex() uint64 { return a.store.Applied() }
 
-// Flush implements consensus.StateMachine.
 func (a *machine) Flush() (uint64, error) { return a.store.Flushed() }
 
-// Checkpoint implements consensus.StateMachine.
 func (a *machine) Checkpoint(dir string) (uint64, error) { return a.store.Checkpoint(dir) }
 
-// Restore implements consensus.StateMachine.
 func (a *machine) Restore(dir string) (uint64, error) {
 	m := (*Master)(a)
 	index, err := m.store.Restore(path.Clean(dir))
@@ -146,7 +142,6 @@ func (a *machine) Restore(dir string) (uint64, error) {
 	return index, m.checkInitialised()
 }
 
-// LeaderChanged implements consensus.StateMachine.
 func (a *machine) LeaderChanged(now consensus.Leadership) {
 	m := (*Master)(a)
 	defer m.leaderMoved()

@@ -48,7 +48,6 @@ type masterRecord struct {
 	Started bool // it has held a part of the log
 }
 
-// Fields implements key.Record.
 func (r *masterRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Text(c, &r.Name, ashlar.NameMax)
@@ -321,7 +320,6 @@ func (m *Master) transferLeader(ctx context.Context, l *lead, by *rpc.Peer, q *w
 	return m.node.Load().TransferLeadership(ctx)
 }
 
-// Masters implements leader.Leader.
 func (l *lead) Masters(ctx context.Context) (consensus.Status, error) {
 	st, err := l.m.node.Load().Status(ctx)
 	for i, mem := range st.Members {

@@ -23,14 +23,12 @@ func (t *openTable) init() {
 	t.awaited = map[ashlar.SessionID]bool{}
 }
 
-// IsOpen implements meta.OpenTable.
 func (t *openTable) IsOpen(ino ashlar.Inode) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.awaited) > 0 || len(t.of[ino]) > 0
 }
 
-// OpenElsewhere implements meta.OpenTable.
 func (t *openTable) OpenElsewhere(ino ashlar.Inode, by ashlar.SessionID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -335,7 +335,6 @@ func groupsReply(v *placement.View, q *wire.GetGroups) *wire.GroupsReply {
 	return out
 }
 
-// Wait implements leader.Leader.
 func (l *lead) Wait(ctx context.Context, ch <-chan struct{}, d time.Duration) error {
 	var timer timer // a nil channel is never ready
 	if d != leader.Forever {

@@ -31,7 +31,6 @@ func (l *lead) times() (now, ahead int64) {
 	return l.now, 0
 }
 
-// OperationTime implements leader.Leader.
 func (l *lead) OperationTime() int64 {
 	now, _ := l.times()
 	return now

@@ -146,7 +146,6 @@ func (t *layered) begin() {
 
 func (t *layered) wrote() bool { return len(t.ops) > t.mark }
 
-// Rollback implements leasing.Tx.
 func (t *layered) Rollback() {
 	for i := len(t.undo) - 1; i >= 0; i-- {
 		u := &t.undo[i]
@@ -158,7 +157,6 @@ func (t *layered) Rollback() {
 	t.undo, t.ops, t.bytes = t.undo[:0], t.ops[:t.mark], t.marked
 }
 
-// Touched implements leasing.Tx.
 func (t *layered) Touched() (inos []ashlar.Inode) {
 	for i := t.mark; i < len(t.ops); i++ {
 		if ino, ok := key.InodeOf(t.ops[i].Key); ok {
@@ -168,7 +166,6 @@ func (t *layered) Touched() (inos []ashlar.Inode) {
 	return inos
 }
 
-// Changed implements leasing.CheckedTx.
 func (t *layered) Changed(k []byte) bool {
 	return slices.ContainsFunc(t.ops[t.mark:], func(op kv.Op) bool { return bytes.Equal(op.Key, k) })
 }
@@ -179,7 +176,6 @@ func (t *layered) note(it item) {
 	}
 }
 
-// Get implements meta.Tx.
 func (t *layered) Get(k []byte) ([]byte, bool) {
 	if it, ok := t.over.get(k); ok {
 		t.note(it)
@@ -192,12 +188,10 @@ func (t *layered) Get(k []byte) ([]byte, bool) {
 	return v, ok && err == nil
 }
 
-// Set implements meta.Tx.
 func (t *layered) Set(key, value []byte) {
 	t.write(kv.Op{Key: key, Value: value})
 }
 
-// Delete implements meta.Tx.
 func (t *layered) Delete(key []byte) {
 	t.write(kv.Op{Key: key, Delete: true})
 }
@@ -223,7 +217,6 @@ func (t *layered) batch() []kv.Op {
 	return slices.DeleteFunc(t.ops, func(op kv.Op) bool { return op.Key == nil })
 }
 
-// Scan implements meta.Tx.
 func (t *layered) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 	if key.InSnapshot(lo) {
 		err := namespace.ScanInSnapshot(t, lo, hi, fn)

@@ -48,5 +48,4 @@ func (l *lead) prefetch(o *wire.Operation) {
 // reservingNothing is a meta.Space that gives clients no allowance.
 type reservingNothing struct{ *space.Tracker }
 
-// Allow implements meta.Space.
 func (reservingNothing) Allow(uint32, ashlar.SessionID) (uint64, time.Duration) { return 0, 0 }

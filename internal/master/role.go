@@ -329,10 +329,8 @@ type registry interface {
 	HandleQuick(wire.Kind, rpc.Quick)
 }
 
-// Handle implements registry.
 func (h handlers) Handle(k wire.Kind, f rpc.Handler) { h[k] = handler{f, h[k].quick} }
 
-// HandleQuick implements registry.
 func (h handlers) HandleQuick(k wire.Kind, q rpc.Quick) { h[k] = handler{h[k].usual, q} }
 
 // handle has the server ask the master that there is.

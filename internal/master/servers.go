@@ -90,7 +90,6 @@ func (l *lead) bySession(id ashlar.SessionID) (*server, error) {
 	return nil, noSession(id)
 }
 
-// Chunkserver implements leader.Leader.
 func (l *lead) Chunkserver(id ashlar.SessionID) (ashlar.NodeID, error) {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()

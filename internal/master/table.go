@@ -30,7 +30,6 @@ func newTable(features []leader.Feature) table {
 	return t
 }
 
-// apply implements meta.Env.Cluster.
 func (t table) apply(tx meta.Tx, now int64, body wire.Message) (wire.Message, string, error) {
 	op := t[body.Kind()]
 	if op == nil || op.Apply == nil {
@@ -94,7 +93,6 @@ func (l *lead) requireCapability(ctx context.Context, op *leader.Operation, by *
 	return l.features.releases.Require(ctx, by, op.Needs(request))
 }
 
-// Evaluate implements leader.Leader.
 func (l *lead) Evaluate(ctx context.Context, by *rpc.Peer, o *wire.Operation, adjust func(*meta.Env)) (wire.Message, error) {
 	if !wire.Changes(o.Body) {
 		return l.read(ctx, o)

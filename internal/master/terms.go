@@ -24,7 +24,6 @@ type termRecord struct {
 	Nonce uint64
 }
 
-// Fields implements key.Record.
 func (r *termRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &r.Start)

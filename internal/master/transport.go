@@ -103,7 +103,6 @@ func (t *transport) locatedAddr(id uint64) string {
 	return t.located[id]
 }
 
-// Send implements consensus.Transport.
 func (t *transport) Send(to uint64, packet []byte) {
 	t.mu.Lock()
 	p := t.peers[to]
@@ -180,7 +179,6 @@ func (t *transport) ask() {
 	}
 }
 
-// SendCheckpoint implements consensus.Transport.
 func (t *transport) SendCheckpoint(ctx context.Context, to uint64, r io.Reader) error {
 	return t.sendStream(ctx, &wire.SnapshotBegin{To: to, Stream: t.stream.Add(1)}, r)
 }

@@ -20,7 +20,6 @@ func (e readError) Unwrap() error { return e.error }
 // with a readError, which [Master.Read] recovers. No code can then mistake the failure for a missing key.
 type readTx struct{ store reader }
 
-// Get implements meta.Tx.
 func (t *readTx) Get(k []byte) ([]byte, bool) {
 	v, ok, err := getStored(t, t.store, k)
 	if err != nil {
@@ -29,7 +28,6 @@ func (t *readTx) Get(k []byte) ([]byte, bool) {
 	return v, ok
 }
 
-// Scan implements meta.Tx.
 func (t *readTx) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 	var err error
 	if key.InSnapshot(lo) {
@@ -42,10 +40,8 @@ func (t *readTx) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 	}
 }
 
-// Set implements meta.Tx.
 func (*readTx) Set(_, _ []byte) { panic("master: a read-only transaction tried to write") }
 
-// Delete implements meta.Tx.
 func (*readTx) Delete(_ []byte) { panic("master: a read-only transaction tried to write") }
 
 // Read implements leader.Reader. A failed read of the store makes it return a readError.

@@ -55,7 +55,6 @@ func (c *viewCache) note(index uint64, ops []kv.Op) {
 	}
 }
 
-// Placement implements leader.Leader.
 func (l *lead) Placement() (*placement.View, error) {
 	c := &l.views
 	c.mu.Lock()
@@ -128,7 +127,6 @@ func (l *lead) changedFor(node ashlar.NodeID) (uint64, error) {
 	return min(c.revision, max(c.allChanged, c.nodeChanged[node])), nil
 }
 
-// PlacementChanged implements leader.Leader.
 func (l *lead) PlacementChanged() <-chan struct{} {
 	_, changed := l.m.revision()
 	return changed

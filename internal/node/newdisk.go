@@ -11,7 +11,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 )
 
-// checkNewDisk implements chunkserver.Config.CheckNewDisk.
 func (n *Node) checkNewDisk(dir string, systemDisk bool) error {
 	target, err := filepath.EvalSymlinks(dir)
 	if err == nil && !filepath.IsAbs(dir) {

@@ -89,7 +89,6 @@ type supervised struct {
 	supervisor *supervisor
 }
 
-// Call implements chunkserver.Leader.
 func (l supervised) Call(ctx context.Context, req, reply wire.Message) error {
 	switch req.(type) {
 	case *wire.Register, *wire.ServerRenew, *wire.FindLeader:

@@ -121,7 +121,6 @@ func TakeSnapshot(ctx context.Context, docs ashlar.DocumentReader, prefix string
 // Revision returns the revision at which the documents were read.
 func (s Snapshot) Revision() uint64 { return s.revision }
 
-// Documents implements ashlar.DocumentReader.
 func (s Snapshot) Documents(_ context.Context, prefix string) (docs []ashlar.Document, revision uint64, err error) {
 	for _, d := range s.docs {
 		if strings.HasPrefix(d.Name, prefix) {

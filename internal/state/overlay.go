@@ -23,7 +23,6 @@ func NewOverlay(base ashlar.DocumentStore) ashlar.DocumentStore {
 	return &overlay{base, map[string]ashlar.Document{}}
 }
 
-// Documents implements ashlar.DocumentReader.
 func (o *overlay) Documents(ctx context.Context, prefix string) ([]ashlar.Document, uint64, error) {
 	docs, revision, err := o.DocumentStore.Documents(ctx, prefix)
 	docs = slices.DeleteFunc(docs, func(d ashlar.Document) bool { return o.written[d.Name].Version != 0 })
@@ -36,7 +35,6 @@ func (o *overlay) Documents(ctx context.Context, prefix string) ([]ashlar.Docume
 	return docs, revision, err
 }
 
-// PutDocuments implements ashlar.DocumentStore.
 func (o *overlay) PutDocuments(_ context.Context, docs ...ashlar.Document) error {
 	size := 0
 	for _, d := range docs {
@@ -66,7 +64,6 @@ type guard struct {
 	check func(ctx context.Context, before, after ashlar.DocumentReader) error
 }
 
-// PutDocuments implements ashlar.DocumentStore.
 func (g guard) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
 	after := NewOverlay(g.DocumentStore)
 	if err := after.PutDocuments(ctx, docs...); err != nil {

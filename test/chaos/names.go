@@ -31,10 +31,8 @@ func (w *worker) Begin(o *history.Op) {
 	}
 }
 
-// End implements names.Notes.
 func (w *worker) End(o *history.Op, err error) { w.end(o, err) }
 
-// Full implements names.Notes.
 func (w *worker) Full(key string) bool { return w.notes.full(key) }
 
 // changeNames does one operation on names.

@@ -153,13 +153,10 @@ func (w *worker) onNFS(m *nfswork.Mount) *nfswork.Worker {
 // nfsNotes is how a worker takes notes of what it does by NFS.
 type nfsNotes struct{ *worker }
 
-// Now implements nfswork.Notes.
 func (nfsNotes) Now() int64 { return now() }
 
-// Begin implements nfswork.Notes.
 func (n nfsNotes) Begin(o *history.Op) { n.begin(o) }
 
-// Record implements nfswork.Notes.
 func (n nfsNotes) Record(o *history.Op) {
 	if o.Unknown() && o.Kind.Changes() {
 		n.notes.lost(o)
@@ -167,19 +164,16 @@ func (n nfsNotes) Record(o *history.Op) {
 	n.notes.add(o)
 }
 
-// Read implements nfswork.Notes.
 func (n nfsNotes) Read(o *history.Op, block []byte) { _ = n.endRead(o, block, nil) } // noted
 
 // Full implements nfswork.Notes. The mount's names are only read: their model has one who changes them.
 func (n nfsNotes) Full(key string) bool { return key == mountNames || n.notes.full(key) }
 
-// Hold implements nfswork.Notes.
 func (n nfsNotes) Hold(key string, shared bool) func() {
 	from := now()
 	return func() { n.notes.add(heldSince(from, n.id, key, shared)) }
 }
 
-// Wrong implements nfswork.Notes.
 func (n nfsNotes) Wrong(err error) {
 	n.notes.wrong(fmt.Errorf("NFS at %s: %w", time.Now().Format(time.StampMilli), err))
 }

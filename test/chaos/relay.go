@@ -187,10 +187,8 @@ func (f frames) Less(i, j int) bool {
 
 func (f frames) Swap(i, j int) { f[i], f[j] = f[j], f[i] }
 
-// Push implements heap.Interface.
 func (f *frames) Push(x any) { *f = append(*f, x.(frame)) }
 
-// Pop implements heap.Interface.
 func (f *frames) Pop() any {
 	last := (*f)[len(*f)-1]
 	*f = (*f)[:len(*f)-1]

@@ -234,7 +234,6 @@ func (e *endpoint) opError(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: address(e.local), Addr: address(e.far), Err: err}
 }
 
-// Read implements net.Conn.
 func (e *endpoint) Read(p []byte) (int, error) {
 	e.n.mu.Lock()
 	defer e.n.mu.Unlock()
@@ -263,7 +262,6 @@ func (e *endpoint) Read(p []byte) (int, error) {
 	}
 }
 
-// Write implements net.Conn.
 func (e *endpoint) Write(p []byte) (int, error) {
 	e.n.mu.Lock()
 	defer e.n.mu.Unlock()
@@ -304,7 +302,6 @@ func (e *endpoint) wait(d *deadline) {
 	}
 }
 
-// Close implements net.Conn.
 func (e *endpoint) Close() error {
 	e.n.mu.Lock()
 	defer e.n.mu.Unlock()
@@ -347,11 +344,8 @@ func (e *endpoint) setDeadline(t time.Time, which ...*deadline) error {
 	return nil
 }
 
-// SetDeadline implements net.Conn.
 func (e *endpoint) SetDeadline(t time.Time) error { return e.setDeadline(t, &e.readBy, &e.writeBy) }
 
-// SetReadDeadline implements net.Conn.
 func (e *endpoint) SetReadDeadline(t time.Time) error { return e.setDeadline(t, &e.readBy) }
 
-// SetWriteDeadline implements net.Conn.
 func (e *endpoint) SetWriteDeadline(t time.Time) error { return e.setDeadline(t, &e.writeBy) }

@@ -37,10 +37,8 @@ func mountKey(host string) string { return host + "-mounts" }
 // keyFile is the file of a client key. The hosts of clients never lose power.
 type keyFile struct{ text []byte }
 
-// Read implements trust.KeyFile.
 func (f *keyFile) Read() ([]byte, error) { return f.text, nil }
 
-// Write implements trust.KeyFile.
 func (f *keyFile) Write(text []byte) error {
 	f.text = text
 	return nil
@@ -63,7 +61,6 @@ func (c *Cluster) keyRing(key string) *trust.Ring {
 // nodeFiles keeps a node's credentials on its simulated disk.
 type nodeFiles struct{ fs vfs.FS }
 
-// Read implements enrol.Files.
 func (n nodeFiles) Read(name string) ([]byte, error) {
 	f, err := n.fs.Open(name)
 	if err != nil {
@@ -77,7 +74,6 @@ func (n nodeFiles) Read(name string) ([]byte, error) {
 	return io.ReadAll(io.NewSectionReader(f, 0, size))
 }
 
-// Write implements enrol.Files.
 func (n nodeFiles) Write(name string, text []byte) error { return vfs.ReplaceFile(n.fs, name, text) }
 
 func (m *Machine) trustFile() string { return config.TrustFile(m.disks[0].path) }

@@ -58,13 +58,10 @@ func newDisk(host, path string, rng *rand.Rand, c *Cluster) *Disk {
 	return &Disk{host: host, path: path, trace: c.trace, survival: c.survival, rng: rng, mem: vfs.NewMem(), vanished: map[string]bool{}}
 }
 
-// String implements survival.Disk.
 func (d *Disk) String() string { return d.host + ":" + d.path }
 
-// Chunks implements survival.Disk.
 func (d *Disk) Chunks() (vfs.FS, string) { return d.mem, d.path + "/chunks" }
 
-// Host implements survival.Disk.
 func (d *Disk) Host() string { return d.host }
 
 // setContents replaces the contents of the disk because of a fault, which track records.
@@ -103,7 +100,6 @@ type shown struct {
 	d *Disk
 }
 
-// Usage implements vfs.FS.
 func (s *shown) Usage(name string) (vfs.Usage, error) {
 	u, err := s.FS.Usage(name)
 	s.d.mu.Lock()
@@ -266,7 +262,6 @@ func (m machineFS) Life(name string) (string, error)           { return m.of(nam
 func (m machineFS) SyncAll(name string) error                  { return m.of(name).fs.SyncAll(name) }
 func (m machineFS) Region(n string, s int) (vfs.Region, error) { return m.of(n).fs.Region(n, s) }
 
-// Finished implements vfs.Counter.
 func (m machineFS) Finished(name string) func() uint64 {
 	d, n := m.of(name).disk, uint64(0)
 	return func() uint64 {

@@ -16,17 +16,14 @@ type diskFailureLog struct {
 	violation *error
 }
 
-// Enabled implements slog.Handler.
 func (h diskFailureLog) Enabled(ctx context.Context, level slog.Level) bool {
 	return level >= slog.LevelError || h.Handler.Enabled(ctx, level)
 }
 
-// WithAttrs implements slog.Handler.
 func (h diskFailureLog) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return diskFailureLog{h.Handler.WithAttrs(attrs), h.violation}
 }
 
-// Handle implements slog.Handler.
 func (h diskFailureLog) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == "disk failed and is taken out of service" {
 		for a := range r.Attrs {

@@ -183,13 +183,10 @@ func (r *run) endMounts(sum *Recoveries) (err error) {
 // nfsNotes is how a worker of a mounter takes notes.
 type nfsNotes struct{ *worker }
 
-// Now implements nfswork.Notes.
 func (n nfsNotes) Now() int64 { return n.now() }
 
-// Begin implements nfswork.Notes.
 func (n nfsNotes) Begin(o *history.Op) { o.Client, o.Process, o.Call = n.id, n.process(), n.now() }
 
-// Record implements nfswork.Notes.
 func (n nfsNotes) Record(o *history.Op) {
 	exNFSWriteResent.applies(o.Kind == history.BlockWrite && o.Again)
 	exRequestError.applies(o.Kind == history.Lookup && o.Unknown()) // a stale handle
@@ -198,10 +195,8 @@ func (n nfsNotes) Record(o *history.Op) {
 	n.rec.Add(*o)
 }
 
-// Read implements nfswork.Notes.
 func (n nfsNotes) Read(o *history.Op, block []byte) { n.answerRead(o, block, nil) }
 
-// Hold implements nfswork.Notes.
 func (n nfsNotes) Hold(key string, shared bool) func() {
 	h := &held{name: n.name, mode: wire.EX, since: n.c.trace.Now()}
 	if shared {
@@ -212,7 +207,6 @@ func (n nfsNotes) Hold(key string, shared bool) func() {
 	return func() { n.c.holders.gone(key, h) }
 }
 
-// Wrong implements nfswork.Notes.
 func (n nfsNotes) Wrong(err error) {
 	if !n.c.damageExplains(err) {
 		n.wrong("%s at %v: %w", n.name, n.c.trace.Now(), err)

@@ -184,13 +184,11 @@ func (m *Machine) has(addr netip.Addr) bool {
 // headNetwork is the network as package nfs has it.
 type headNetwork struct{ m *Machine }
 
-// Listen implements nfs.Network.
 func (n headNetwork) Listen(_ context.Context, addr string) (net.Listener, error) {
 	l, err := n.m.c.net.Listen(n.m.name, n.m.name+addr)
 	return headListener{l, n.m}, err
 }
 
-// ListenPacket implements nfs.Network.
 func (headNetwork) ListenPacket(context.Context, string) (net.PacketConn, error) {
 	return nil, errors.ErrUnsupported
 }

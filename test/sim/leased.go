@@ -22,7 +22,6 @@ const (
 // asker has a view asked what the masters are asked otherwise.
 type asker struct{ fs *file.FS }
 
-// Do implements names.Asker.
 func (a asker) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
 	var at ashlar.Attr
 	var err error
@@ -60,13 +59,11 @@ type pending struct {
 	session int // its process in the history
 }
 
-// Begin implements names.Notes.
 func (p pending) Begin(o *history.Op) {
 	o.Process = p.session
 	p.begin(o)
 }
 
-// End implements names.Notes.
 func (p pending) End(o *history.Op, err error) {
 	p.answer(o, err)
 	o.GaveUp = 0 // the session's next change may be made here, and tells the masters nothing
@@ -112,7 +109,6 @@ func (w *worker) useNames() {
 // becomes of the session, but for the last before the process is killed.
 type lasting struct{ pending }
 
-// End implements names.Notes.
 func (l lasting) End(o *history.Op, err error) {
 	l.pending.End(o, err)
 	l.end(o)

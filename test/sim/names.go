@@ -21,16 +21,13 @@ func (w *worker) newNames(ask names.Asker) *names.Worker {
 	return &names.Worker{Ask: ask, Notes: w, Trees: w.trees, Rand: w.rng, NewID: w.value}
 }
 
-// Begin implements names.Notes.
 func (w *worker) Begin(o *history.Op) { w.begin(o) }
 
-// End implements names.Notes.
 func (w *worker) End(o *history.Op, err error) {
 	w.answer(o, err)
 	w.end(o)
 }
 
-// Full implements names.Notes.
 func (w *worker) Full(key string) bool { return w.c.unanswered.full(key) }
 
 // changeNames does one operation on names.
@@ -95,7 +92,6 @@ type counted struct {
 	n *atomic.Int64
 }
 
-// Do implements names.Asker.
 func (c counted) Do(ctx context.Context, cred ashlar.Cred, m, reply wire.Message) error {
 	err := c.Asker.Do(ctx, cred, m, reply)
 	if _, ok := history.Errno(err); ok {

@@ -275,7 +275,6 @@ func (n *s3Notes) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return conn, err
 }
 
-// Begin implements s3work.Notes.
 func (n *s3Notes) Begin(o *history.Op) {
 	o.Process = -n.id // the locks of its host do not fence a worker's own mount
 	if n.begin(o); n.gateway != nil {
@@ -283,7 +282,6 @@ func (n *s3Notes) Begin(o *history.Op) {
 	}
 }
 
-// Record implements s3work.Notes.
 func (n *s3Notes) Record(o *history.Op) {
 	if o.Kind.Changes() {
 		n.loose = n.loose[:len(n.loose)-1]
@@ -300,8 +298,6 @@ func (n *s3Notes) Record(o *history.Op) {
 	n.c.s3.givenUp = append(n.c.s3.givenUp, givenUp{*o, n.conn})
 }
 
-// PowerLost implements s3work.Notes.
 func (n *s3Notes) PowerLost() bool { return n.c.outageSince(0) }
 
-// ClockJumped implements s3work.Notes.
 func (n *s3Notes) ClockJumped() bool { return n.c.clockJumped }

@@ -42,17 +42,14 @@ type scrubLog struct {
 	findings *scrubFindings
 }
 
-// Enabled implements slog.Handler.
 func (h scrubLog) Enabled(ctx context.Context, level slog.Level) bool {
 	return h.findings.active || h.Handler.Enabled(ctx, level)
 }
 
-// WithAttrs implements slog.Handler.
 func (h scrubLog) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return scrubLog{h.Handler.WithAttrs(attrs), h.findings}
 }
 
-// Handle implements slog.Handler.
 func (h scrubLog) Handle(ctx context.Context, r slog.Record) error {
 	if shard := r.Message == "a scrub has found a damaged shard"; h.findings.active && (shard || r.Message == "a scrub has found damaged blocks") {
 		f := scrubFinding{shard: shard}

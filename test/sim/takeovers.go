@@ -68,7 +68,6 @@ type opened struct {
 	given bool // while nobody else could have it
 }
 
-// Open implements service.Cluster.
 func (w watched) Open(ctx context.Context, source, uuid string, readOnly bool) (service.Image, error) {
 	i, err := w.cluster.Open(ctx, source, uuid, readOnly)
 	if err != nil {
@@ -88,7 +87,6 @@ func (w watched) Open(ctx context.Context, source, uuid string, readOnly bool) (
 	return o, nil
 }
 
-// Close implements service.Image.
 func (o *opened) Close(ctx context.Context) error {
 	t := &o.by.m.c.takeovers
 	t.mu.Lock()

@@ -28,10 +28,8 @@ func newWatchdog(m *Machine, process ashlar.Incarnation) *watchdog {
 	return w
 }
 
-// Digest implements masterconn.Watchdog.
 func (w *watchdog) Digest() [32]byte { return w.notice.Digest() }
 
-// SetMasters implements masterconn.Watchdog.
 func (w *watchdog) SetMasters(addrs []string) { w.masters = addrs }
 
 // report sends the death notice of a process that has exited. Each master gets it at another time,

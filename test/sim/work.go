@@ -49,7 +49,6 @@ func (c *diskCalls) add(op errfs.Op) {
 	}
 }
 
-// List implements vfs.FS.
 func (s *shown) List(name string) ([]string, error) {
 	names, err := s.FS.List(name)
 	if inChunks(name) {
@@ -109,7 +108,6 @@ type observedLeader struct {
 	c *Cluster
 }
 
-// Call implements chunkserver.Leader.
 func (l observedLeader) Call(ctx context.Context, req, reply wire.Message) error {
 	switch m := req.(type) {
 	case *wire.ReportMember:

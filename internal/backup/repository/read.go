@@ -169,7 +169,6 @@ func (c *catalog) suggestEarlier(err error, id string) error {
 // Close deletes the temporary directory.
 func (rd *Reader) Close() error { return rd.index.close() }
 
-// Header implements [stream.Source].
 func (rd *Reader) Header() stream.Header { return rd.header }
 
 // choose limits the stream to a path.

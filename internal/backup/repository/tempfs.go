@@ -49,7 +49,6 @@ func newTempFS() (*tempFS, error) {
 	return &tempFS{FS: vfs.NewMem(), contents: map[string]*tempFile{}}, err
 }
 
-// Create implements vfs.FS.
 func (t *tempFS) Create(name string) (vfs.File, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,7 +63,6 @@ func (t *tempFS) Create(name string) (vfs.File, error) {
 	return tempHandle{f, t.contents[name]}, nil
 }
 
-// Open implements vfs.FS.
 func (t *tempFS) Open(name string) (vfs.File, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -75,7 +73,6 @@ func (t *tempFS) Open(name string) (vfs.File, error) {
 	return tempHandle{f, t.contents[name]}, nil
 }
 
-// Stat implements vfs.FS.
 func (t *tempFS) Stat(name string) (fs.FileInfo, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,7 +82,6 @@ func (t *tempFS) Stat(name string) (fs.FileInfo, error) {
 	return t.FS.Stat(name)
 }
 
-// Rename implements vfs.FS.
 func (t *tempFS) Rename(oldname, newname string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -14,10 +14,8 @@ type Memory struct {
 	objects map[string][]byte
 }
 
-// String implements Store.
 func (*Memory) String() string { return "memory" }
 
-// Create implements Store.
 func (m *Memory) Create(ctx context.Context, name string, data []byte) error {
 	if err := checkName(name); err != nil {
 		return err
@@ -37,7 +35,6 @@ func (m *Memory) Create(ctx context.Context, name string, data []byte) error {
 	return nil
 }
 
-// Read implements Store.
 func (m *Memory) Read(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -49,7 +46,6 @@ func (m *Memory) Read(ctx context.Context, name string, offset, length int64) ([
 	return bytes.Clone(data[min(offset, size):][:available(size, offset, length)]), ctx.Err()
 }
 
-// List implements Store.
 func (m *Memory) List(ctx context.Context, prefix string) (objects []Object, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -62,7 +58,6 @@ func (m *Memory) List(ctx context.Context, prefix string) (objects []Object, err
 	return objects, ctx.Err()
 }
 
-// Delete implements Store.
 func (m *Memory) Delete(ctx context.Context, name string) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -92,7 +92,6 @@ func NewReader(in io.Reader) (*Reader, error) {
 	return r, nil
 }
 
-// Header implements [Source].
 func (r *Reader) Header() Header { return r.header }
 
 // Send implements [Source]. It returns nil only if the stream is complete.

@@ -58,7 +58,6 @@ func (s *ImageSource) checkBase(ctx context.Context) error {
 	return CheckImageBase(ctx, s.c, s.header.From.Name, ashlar.Inode(s.from.Object()))
 }
 
-// Header implements [Source].
 func (s *ImageSource) Header() Header { return s.header }
 
 // Close closes the snapshots.
@@ -70,7 +69,6 @@ func (s *ImageSource) Close(ctx context.Context) error {
 	return err
 }
 
-// Send implements [Source].
 func (s *ImageSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
 	err := runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
 		p.salvages = s.enabled

@@ -81,7 +81,6 @@ func VolumeIdentity(c *client.Client, id ashlar.VolumeID) string {
 	return fmt.Sprintf("%v/%d", c.Cluster(), id)
 }
 
-// Header implements [Source].
 func (s *VolumeSource) Header() Header { return s.header }
 
 // Warnings describes data of the volume that the stream lacks.
@@ -90,7 +89,6 @@ func (s *VolumeSource) Warnings() []string { return s.warnings }
 // Close releases the source.
 func (s *VolumeSource) Close(ctx context.Context) error { return s.fs.Close(ctx) }
 
-// Send implements [Source].
 func (s *VolumeSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
 	err := runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
 		filter, err := s.newFilter(ctx)

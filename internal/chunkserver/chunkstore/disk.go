@@ -354,7 +354,6 @@ func (d *Disk) Failed() error {
 // had left an operation unfinished for so long.
 type Stalled time.Duration
 
-// Error implements error.
 func (s Stalled) Error() string {
 	return fmt.Sprintf("%san I/O operation did not complete within %v", wire.StalledPrefix, time.Duration(s))
 }

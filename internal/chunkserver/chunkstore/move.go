@@ -30,7 +30,6 @@ type MoveDelayed struct {
 	Awaited []ashlar.DiskID
 }
 
-// Error implements error.
 func (e *MoveDelayed) Error() string {
 	if len(e.Awaited) == 0 {
 		return "the disk cannot read a block, and no other replica has it; the merge can continue in a minute"

@@ -56,7 +56,6 @@ type Damage struct {
 	Err        error // the cause, or nil
 }
 
-// Error implements error.
 func (e *Damage) Error() string {
 	s := "damaged"
 	switch {

@@ -60,7 +60,6 @@ func family(a netip.Addr) int {
 	return netlink.FAMILY_V4
 }
 
-// Unable implements Machine.
 func (k *kernel) Unable(all []admin.Address) map[netip.Addr]string {
 	out := map[netip.Addr]string{}
 	if len(all) == 0 {
@@ -151,7 +150,6 @@ func unable(a *admin.Address, there []netlink.Addr, routes []netlink.Route) stri
 	return fmt.Sprintf("%s has no address in the network %s", a.Interface, a.Net.Masked())
 }
 
-// Vacant implements Machine.
 func (k *kernel) Vacant(a *admin.Address, enough func() bool) (other string, err error) {
 	l, err := neighbour.Open(a.Interface, a.Net.Addr())
 	if err != nil {
@@ -171,7 +169,6 @@ func (k *kernel) Vacant(a *admin.Address, enough func() bool) (other string, err
 	return "", nil
 }
 
-// Keep implements Machine.
 func (k *kernel) Keep(a *admin.Address, seconds int) error {
 	if err := k.guard.tell(a, true); err != nil {
 		k.log.Warn("cannot register a floating address with the watchdog; if this process is killed, failover takes a few seconds longer", "address", a.Net, "err", err)
@@ -185,7 +182,6 @@ func (k *kernel) Keep(a *admin.Address, seconds int) error {
 	return netlink.AddrReplace(l, n)
 }
 
-// Drop implements Machine.
 func (k *kernel) Drop(a *admin.Address) error {
 	if err := remove(a); err != nil {
 		return err
@@ -196,7 +192,6 @@ func (k *kernel) Drop(a *admin.Address) error {
 	return nil
 }
 
-// Prepare implements Machine.
 func (k *kernel) Prepare() error {
 	k.guard.mu.Lock()
 	defer k.guard.mu.Unlock()
@@ -222,7 +217,6 @@ func remove(a *admin.Address) error {
 	return err
 }
 
-// Announce implements Machine.
 func (k *kernel) Announce(a *admin.Address) error {
 	l, err := neighbour.Open(a.Interface, a.Net.Addr())
 	if err != nil {

@@ -117,7 +117,6 @@ type listener struct {
 	free func()
 }
 
-// Close implements net.Listener.
 func (l *listener) Close() error {
 	defer l.free()
 	// The port is to be free now, and not when the guard has read of it.
@@ -125,7 +124,6 @@ func (l *listener) Close() error {
 	return l.Listener.Close()
 }
 
-// Hold implements socket.Holder.
 func (l *listener) Hold(c net.Conn) (free func()) {
 	by := c.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	raw, err := c.(*net.TCPConn).SyscallConn()

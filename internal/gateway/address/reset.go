@@ -24,7 +24,6 @@ func connections(a *admin.Address) ([]diag.Conn, error) {
 	return diag.Connections(func(local netip.AddrPort) bool { return local.Addr() == a.Net.Addr() })
 }
 
-// Reset implements Machine.
 func (k *kernel) Reset(a *admin.Address) error {
 	all, err := connections(a)
 	for _, c := range all {
@@ -33,7 +32,6 @@ func (k *kernel) Reset(a *admin.Address) error {
 	return err
 }
 
-// Clients implements Machine.
 func (k *kernel) Clients(a *admin.Address) ([]state.AddressClient, error) { return clientsOf(a) }
 
 // clientsOf lists the established connections of an address, including those that are not accepted yet.

@@ -51,7 +51,6 @@ func Of(c *client.Client) Cluster { return session{c} }
 
 type session struct{ *client.Client }
 
-// Lock implements Cluster.
 func (s session) Lock(ctx context.Context, name string) (Lock, error) {
 	l, err := s.Client.Lock(ctx, name, client.EX)
 	if err != nil {

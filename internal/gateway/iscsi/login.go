@@ -54,7 +54,6 @@ type refusal struct {
 	text   []byte
 }
 
-// Error implements error.
 func (r *refusal) Error() string {
 	return fmt.Sprintf("login refused (status %04x): %s", uint16(r.status), r.why)
 }

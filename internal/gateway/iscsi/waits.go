@@ -42,7 +42,6 @@ func (c *conn) date(expected uint32) uint64 {
 // waitsMax is how long an initiator has to say that it waits.
 const waitsMax = 2 * time.Second
 
-// Waits implements scsi.Waiter.
 func (r *request) Waits(ctx context.Context) bool {
 	s := r.sess
 	s.mu.Lock()

@@ -93,7 +93,6 @@ func (b *bytewise) pieces(off, n uint64, whole func(off, n uint64) error, part f
 	return nil
 }
 
-// ReadAt implements Device.
 func (b *bytewise) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	if from, to := b.whole(off, uint64(len(p))); to-from == uint64(len(p)) {
 		return b.Device.ReadAt(ctx, p, off)
@@ -108,7 +107,6 @@ func (b *bytewise) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	})
 }
 
-// WriteAt implements Device.
 func (b *bytewise) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error {
 	g, err := b.occupy(ctx, off, uint64(len(p)))
 	if err != nil {
@@ -135,12 +133,10 @@ func (b *bytewise) mend(ctx context.Context, block, at uint64, p []byte, sync bo
 	return b.Device.WriteAt(ctx, whole, block, sync)
 }
 
-// Zero implements Device.
 func (b *bytewise) Zero(ctx context.Context, off, n uint64) error {
 	return b.zero(ctx, off, n, false)
 }
 
-// ZeroSync implements Device.
 func (b *bytewise) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
 	for _, r := range ranges {
 		if err := b.zero(ctx, r[0], r[1]-r[0], true); err != nil {
@@ -166,7 +162,6 @@ func (b *bytewise) zero(ctx context.Context, off, n uint64, sync bool) error {
 	})
 }
 
-// Data implements Device.
 func (b *bytewise) Data(ctx context.Context, off, n uint64) ([][2]uint64, error) {
 	from, to := b.whole(off, n)
 	runs, err := b.Device.Data(ctx, from, to-from)

@@ -297,7 +297,6 @@ func putTime(w *xdr.Writer, ns int64) {
 	w.Uint32(uint32(t.Nanosecond()))
 }
 
-// getAttr implements GETATTR.
 func (c *compound) getAttr() status {
 	want, _ := readBitmap(c.r)
 	if c.r.Err() != nil {

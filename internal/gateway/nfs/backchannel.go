@@ -72,7 +72,6 @@ func readCallbackHeader(r *xdr.Reader) (header *oncrpc.Call) {
 	return header
 }
 
-// backChannelCtl implements BACKCHANNEL_CTL.
 func (c *compound) backChannelCtl() status {
 	header := readCallbackHeader(c.r)
 	switch {

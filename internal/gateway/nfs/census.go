@@ -55,7 +55,6 @@ func (s *Server) count() {
 	s.log.Warn("nfs: the gateway has reached its limit of open files; clients with many open files cannot open more", "limit", s.census.most, "next", "run `ashlar export clients` to see which clients hold them")
 }
 
-// HasState implements host.Holder.
 func (l *lives) HasState() bool { return l.kept() > 0 }
 
 func (l *lives) kept() int {

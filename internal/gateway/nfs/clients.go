@@ -110,7 +110,6 @@ func (l *lives) bury(ctx context.Context) error {
 	return l.tenant.Clear(ctx)
 }
 
-// Parting implements host.Guest.
 func (l *lives) Parting() (answers []host.Answer) {
 	x := l.now.Load()
 	if x == nil {

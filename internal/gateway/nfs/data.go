@@ -20,7 +20,6 @@ const (
 	aroundData = 12
 )
 
-// read implements READ.
 func (c *compound) read() status {
 	id, off, n := readStateID(c.r), c.r.Uint64(), int(min(c.r.Uint32(), ioMax))
 	if c.r.Err() != nil {
@@ -80,7 +79,6 @@ func (c *request) accessed(a *ashlar.Attr) {
 	}
 }
 
-// write implements WRITE.
 func (c *compound) write() status {
 	id, off, stable := readStateID(c.r), c.r.Uint64(), c.r.Uint32()
 	data := c.r.Opaque(messageMax)
@@ -207,7 +205,6 @@ func (c *compound) changeRange(do func(h *file.Handle, off, n uint64) error) sta
 	return c.statusOf(h.Sync(c.ctx, true)) // clients commit what they wrote, and nothing else
 }
 
-// allocate implements ALLOCATE.
 func (c *compound) allocate() status {
 	return c.changeRange(func(h *file.Handle, off, n uint64) error { return h.Allocate(c.ctx, off, n, false) })
 }
@@ -219,7 +216,6 @@ func (c *compound) deallocate() status {
 	})
 }
 
-// seek implements SEEK.
 func (c *compound) seek() status {
 	id, off, what := readStateID(c.r), c.r.Uint64(), c.r.Uint32()
 	switch {

@@ -308,7 +308,6 @@ func (c *compound) heldDelegation(id stateID) (*delegation, status) {
 	return d, st
 }
 
-// returnDelegation implements DELEGRETURN.
 func (c *compound) returnDelegation() status {
 	id := readStateID(c.r)
 	if c.r.Err() != nil {

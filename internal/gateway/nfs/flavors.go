@@ -90,7 +90,6 @@ func (c *compound) passes(op uint32, args xdr.Reader) bool {
 // ofServer is the attributes that are of no file: lease_time.
 var ofServer = bitsOf(10)
 
-// secInfo implements SECINFO.
 func (c *compound) secInfo() status {
 	name, st := c.name()
 	if st != ok {
@@ -99,7 +98,6 @@ func (c *compound) secInfo() status {
 	return c.tellFlavors(c.child(name))
 }
 
-// secInfoNoName implements SECINFO_NO_NAME.
 func (c *compound) secInfoNoName() status {
 	ofParent := c.r.Bool()
 	switch {

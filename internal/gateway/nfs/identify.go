@@ -279,7 +279,6 @@ func (c *compound) withSession(id sessionID, f func(*caller) status) status {
 	}))
 }
 
-// destroySession implements DESTROY_SESSION.
 func (c *compound) destroySession() status {
 	id := readSessionID(c.r)
 	if c.session != nil && c.session.id == id && c.left > 1 {
@@ -295,7 +294,6 @@ func (c *compound) destroySession() status {
 	})
 }
 
-// destroyClientID implements DESTROY_CLIENTID.
 func (c *compound) destroyClientID() status {
 	id := c.r.Uint64()
 	if c.r.Err() != nil {
@@ -318,7 +316,6 @@ func (c *compound) destroyClientID() status {
 	})
 }
 
-// bindConn implements BIND_CONN_TO_SESSION.
 func (c *compound) bindConn() status {
 	const fore, back, both, foreOrBoth, backOrBoth = 1, 2, 3, 3, 7
 	id, direction := readSessionID(c.r), c.r.Uint32()

@@ -19,7 +19,6 @@ type kerberos struct {
 	users      map[string]*ashlar.Cred // the same without realms; nil where that leaves a doubt
 }
 
-// Keytab implements oncrpc.Securer.
 func (s *Server) Keytab() *krb5.Keytab { return s.kerberos.Load().keytab }
 
 // setKerberos has the server take tickets for a keytab, or none if that is nil or damaged.

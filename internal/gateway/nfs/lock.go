@@ -121,7 +121,6 @@ func lockType(kind uint32) wire.LockType {
 	return wire.Shared
 }
 
-// lock implements LOCK.
 func (c *compound) lock() status {
 	kind, reclaim := c.r.Uint32(), c.r.Bool()
 	off, n := c.r.Uint64(), c.r.Uint64()
@@ -256,7 +255,6 @@ func (c *compound) inTheWay(r *wire.TestLockReply) status {
 	return errDenied
 }
 
-// testLock implements LOCKT.
 func (c *compound) testLock() status {
 	kind := c.r.Uint32()
 	off, n := c.r.Uint64(), c.r.Uint64()
@@ -275,7 +273,6 @@ func (c *compound) testLock() status {
 	return c.denied(s.lock(c.cur.ino, owner, lockType(kind)))
 }
 
-// unlock implements LOCKU.
 func (c *compound) unlock() status {
 	c.r.Uint32()
 	c.r.Uint32()

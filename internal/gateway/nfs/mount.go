@@ -130,7 +130,6 @@ func (c *request) another() bool {
 	return room
 }
 
-// listExports implements EXPORT.
 func (c *request) listExports() {
 	for _, x := range c.shown() {
 		if len(x.Mount) > mountPathMax || !c.another() {

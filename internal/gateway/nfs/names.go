@@ -16,7 +16,6 @@ func (c *compound) setCurrent(n node, st status) status {
 	return st
 }
 
-// putFH implements PUTFH.
 func (c *compound) putFH() status {
 	h := c.r.Opaque(128)
 	if c.r.Err() != nil {
@@ -28,7 +27,6 @@ func (c *compound) putFH() status {
 // putRootFH implements PUTROOTFH and PUTPUBFH.
 func (c *compound) putRootFH() status { return c.put(c.enter(c.exports.top)) }
 
-// getFH implements GETFH.
 func (c *compound) getFH() status {
 	if c.cur.none() {
 		return errNoFileHandle
@@ -37,7 +35,6 @@ func (c *compound) getFH() status {
 	return ok
 }
 
-// saveFH implements SAVEFH.
 func (c *compound) saveFH() status {
 	if c.cur.none() {
 		return errNoFileHandle
@@ -46,7 +43,6 @@ func (c *compound) saveFH() status {
 	return ok
 }
 
-// restoreFH implements RESTOREFH.
 func (c *compound) restoreFH() status {
 	if c.saved.none() {
 		return errNoFileHandle
@@ -64,7 +60,6 @@ func (c *compound) name() (string, status) {
 	return nameOf(b)
 }
 
-// lookup implements LOOKUP.
 func (c *compound) lookup() status {
 	name, st := c.name()
 	if st != ok {
@@ -77,7 +72,6 @@ func (c *compound) lookup() status {
 	return c.setCurrent(n, st)
 }
 
-// lookupParent implements LOOKUPP.
 func (c *compound) lookupParent() status { return c.setCurrent(c.parent()) }
 
 // readDir implements READDIR. Names have the positions that they have at a mount.
@@ -138,7 +132,6 @@ func (c *compound) readDir() status {
 	return ok
 }
 
-// readLink implements READLINK.
 func (c *compound) readLink() status {
 	target, st := c.target()
 	c.w.Text(target)
@@ -208,7 +201,6 @@ func (c *compound) create() status {
 	return ok
 }
 
-// remove implements REMOVE.
 func (c *compound) remove() status {
 	name, st := c.name()
 	if st != ok {

@@ -22,17 +22,14 @@ type Network interface {
 // fixed is a Network to which none comes.
 type fixed struct{}
 
-// Listen implements Network.
 func (fixed) Listen(ctx context.Context, addr string) (net.Listener, error) {
 	return new(net.ListenConfig).Listen(ctx, "tcp", addr)
 }
 
-// ListenPacket implements Network.
 func (fixed) ListenPacket(ctx context.Context, addr string) (net.PacketConn, error) {
 	return new(net.ListenConfig).ListenPacket(ctx, "udp", addr)
 }
 
-// At implements Network.
 func (fixed) At(context.Context, func(context.Context, netip.Addr)) {}
 
 // float has what is served at own be served at that port of floating addresses too, until ctx ends.

@@ -235,7 +235,6 @@ func (c *nlmCall) do(l *locker, want wire.Lock) status {
 	return c.await(c.waiter)
 }
 
-// test implements TEST.
 func (c *nlmCall) test(l *locker, want wire.Lock) status {
 	r, err := l.tenant.TestLock(c.ctx, want)
 	if err != nil || !r.Found {

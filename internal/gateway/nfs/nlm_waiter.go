@@ -177,7 +177,6 @@ func (w *waiter) tell(ctx context.Context, cookie grantCookie) bool {
 	return w.told
 }
 
-// grantAnswered implements GRANTED_RES.
 func (c *request) grantAnswered() oncrpc.Status {
 	cookie, st := c.r.Opaque(netobjMax), nlmStatus(c.r.Uint32())
 	if c.r.Err() != nil {

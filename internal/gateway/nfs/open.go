@@ -84,7 +84,6 @@ func (c *compound) readOpen() (o opening, st status) {
 	return o, ok
 }
 
-// open implements OPEN.
 func (c *compound) open() status {
 	o, st := c.readOpen()
 	if st != ok {

@@ -65,7 +65,6 @@ func (c *request) may(a *ashlar.Attr, mask uint16, owner bool) status {
 	return ok
 }
 
-// access implements ACCESS.
 func (c *compound) access() status {
 	want := c.r.Uint32()
 	if c.r.Err() != nil {

@@ -201,10 +201,8 @@ func (s *Server) Close(ctx context.Context) {
 	}
 }
 
-// Epoch implements oncrpc.Epocher.
 func (s *Server) Epoch() uint64 { return s.host.Epoch() }
 
-// Serve implements oncrpc.Handler.
 func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader, results *xdr.Writer) oncrpc.Status {
 	if st := portmap.Match(s.programs(), call, results); st != oncrpc.Success || call.Procedure == procNull {
 		return st

@@ -124,7 +124,6 @@ func readTime(r *xdr.Reader) (int64, status) {
 	return sec*int64(time.Second) + ns, ok
 }
 
-// setAttr implements SETATTR.
 func (c *compound) setAttr() status {
 	id := readStateID(c.r)
 	m, st := c.readChange()

@@ -196,7 +196,6 @@ func (c *compound) takeOpen(id stateID) (*open, status) {
 	return nil, st
 }
 
-// downgrade implements OPEN_DOWNGRADE.
 func (c *compound) downgrade() status {
 	id := readStateID(c.r)
 	c.r.Uint32()
@@ -219,7 +218,6 @@ func (c *compound) downgrade() status {
 	return st
 }
 
-// close implements CLOSE.
 func (c *compound) close() status {
 	c.r.Uint32()
 	id := readStateID(c.r)

@@ -178,7 +178,6 @@ func (c *compound) file(id stateID, write bool) (h *file.Handle, done func(), st
 	return c.opened(write)
 }
 
-// testStateIDs implements TEST_STATEID.
 func (c *compound) testStateIDs() status {
 	n := c.r.Count(16)
 	c.w.Uint32(uint32(n))
@@ -192,7 +191,6 @@ func (c *compound) testStateIDs() status {
 	return ok
 }
 
-// freeStateID implements FREE_STATEID.
 func (c *compound) freeStateID() status {
 	id := readStateID(c.r)
 	if c.r.Err() != nil {

@@ -21,7 +21,6 @@ type TLS struct {
 	KeyUsed func(wire.KeyID)
 }
 
-// Certificate implements oncrpc.Securer.
 func (s *Server) Certificate() *tls.Certificate {
 	switch {
 	case s.tls.Ring == nil:

@@ -25,7 +25,6 @@ const (
 	maskAt = 2
 )
 
-// getACLs implements GETACL.
 func (c *call3) getACLs() status {
 	which := c.r.Uint32()
 	if which&^aclAll != 0 {

@@ -122,13 +122,11 @@ func (c *call3) readChange() (m change, st status) {
 	return m, st
 }
 
-// getAttr implements GETATTR.
 func (c *call3) getAttr() status {
 	c.putAttrs(&c.cur, &c.subject.was)
 	return ok
 }
 
-// setAttr implements SETATTR.
 func (c *call3) setAttr() status {
 	m, st := c.readChange()
 	if c.r.Bool() {
@@ -146,7 +144,6 @@ func (c *call3) setAttr() status {
 	return ok
 }
 
-// access implements ACCESS.
 func (c *call3) access() status {
 	_, granted, st := c.granted(&c.subject.was, c.r.Uint32()&^accessXattrs)
 	c.unchanged()
@@ -154,7 +151,6 @@ func (c *call3) access() status {
 	return st
 }
 
-// fsStat implements FSSTAT.
 func (c *call3) fsStat() (st status) {
 	var s space
 	if c.cur.export != nil {
@@ -168,7 +164,6 @@ func (c *call3) fsStat() (st status) {
 	return st
 }
 
-// fsInfo implements FSINFO.
 func (c *call3) fsInfo() status {
 	const links, symlinks, homogeneous, canSetTime = 0x01, 0x02, 0x08, 0x10
 	c.unchanged()
@@ -184,7 +179,6 @@ func (c *call3) fsInfo() status {
 	return ok
 }
 
-// pathConf implements PATHCONF.
 func (c *call3) pathConf() status {
 	c.unchanged()
 	c.w.Uint32(ashlar.LinkMax)

@@ -16,7 +16,6 @@ func (c *call3) file(write bool) (h *file.Handle, done func(), st status) {
 	return c.fileOnce(write)
 }
 
-// read implements READ.
 func (c *call3) read() status {
 	off, n := c.r.Uint64(), int(min(c.r.Uint32(), c.ioMax()))
 	if !c.call.Room(c.ctx, n) {
@@ -37,7 +36,6 @@ func (c *call3) read() status {
 	return st
 }
 
-// write implements WRITE.
 func (c *call3) write() status {
 	off, n, stable := c.r.Uint64(), c.r.Uint32(), c.r.Uint32()
 	data := c.r.Opaque(messageMax)
@@ -52,7 +50,6 @@ func (c *call3) write() status {
 	return c.written(func() status { return c.writeData(h, off, stable, data[:n]) })
 }
 
-// commit implements COMMIT.
 func (c *call3) commit() status {
 	c.r.Uint64() // all of the file is
 	c.r.Uint32()

@@ -32,7 +32,6 @@ func (c *call3) valid(each ...status) status {
 // atTop tells whether the current directory is one above which a client of version 3 finds nothing but itself.
 func (c *call3) atTop() bool { return c.cur.above != nil || c.cur.ino == c.cur.export.root }
 
-// lookup implements LOOKUP.
 func (c *call3) lookup() status {
 	name, st := c.name(ok)
 	n := c.cur
@@ -54,7 +53,6 @@ func (c *call3) lookup() status {
 	return ok
 }
 
-// readLink implements READLINK.
 func (c *call3) readLink() status {
 	target, st := c.target()
 	c.unchanged()
@@ -134,7 +132,6 @@ func (c *call3) listDots(cookie uint64, full *bool, add func(uint64, string, *no
 	return add(2, "..", nil, &a)
 }
 
-// create implements CREATE.
 func (c *call3) create() (st status) {
 	name, named := c.name(errExist)
 	o := creation{name: name, create: true, how: c.r.Uint32()}
@@ -178,19 +175,16 @@ func (c *call3) made() status {
 	return ok
 }
 
-// mkdir implements MKDIR.
 func (c *call3) mkdir() status {
 	name, named := c.name(errExist)
 	return c.make(ashlar.TypeDir, name, named)
 }
 
-// symlink implements SYMLINK.
 func (c *call3) symlink() status {
 	name, named := c.name(errExist)
 	return c.make(ashlar.TypeSymlink, name, named)
 }
 
-// mknod implements MKNOD.
 func (c *call3) mknod() status {
 	name, named := c.name(errExist)
 	kind := c.r.Uint32()
@@ -235,7 +229,6 @@ func (c *call3) remove(dir bool) status {
 	return st
 }
 
-// rename implements RENAME.
 func (c *call3) rename() status {
 	from, named := c.name(errInval)
 	found := c.readOther()
@@ -254,7 +247,6 @@ func (c *call3) renamed() {
 	c.putChange(&c.other)
 }
 
-// link implements LINK.
 func (c *call3) link() status {
 	found := c.readOther()
 	name, st := c.name(errExist)

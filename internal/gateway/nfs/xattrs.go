@@ -38,7 +38,6 @@ func (c *compound) xattrsOf(mask uint16) status {
 	return st
 }
 
-// getXattr implements GETXATTR.
 func (c *compound) getXattr() status {
 	name, st := c.xattrName()
 	if st == ok {
@@ -54,7 +53,6 @@ func (c *compound) getXattr() status {
 	return c.statusOf(err)
 }
 
-// setXattr implements SETXATTR.
 func (c *compound) setXattr() status {
 	how := c.r.Uint32() // as setxattr(2) numbers it
 	name, st := c.xattrName()
@@ -72,7 +70,6 @@ func (c *compound) setXattr() status {
 	})
 }
 
-// removeXattr implements REMOVEXATTR.
 func (c *compound) removeXattr() status {
 	name, st := c.xattrName()
 	if st != ok {
@@ -95,7 +92,6 @@ func (c *compound) changeXattr(do func() error) status {
 	return st
 }
 
-// listXattrs implements LISTXATTRS.
 func (c *compound) listXattrs() status {
 	cookie, most := c.r.Uint64(), int(min(c.r.Uint32(), ioMax))
 	if c.r.Err() != nil {

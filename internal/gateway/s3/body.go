@@ -28,7 +28,6 @@ type clientBody struct {
 	ended bool
 }
 
-// Read implements io.Reader.
 func (b *clientBody) Read(p []byte) (int, error) {
 	if b.ended { // net/http now watches the connection, and a deadline would cancel the request
 		return 0, io.EOF
@@ -82,7 +81,6 @@ type cappedReader struct {
 	read int64
 }
 
-// Read implements io.Reader.
 func (c *cappedReader) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	if c.read += int64(n); c.read > uploadMax {

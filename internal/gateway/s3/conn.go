@@ -159,7 +159,6 @@ type connQueue struct {
 	conns chan net.Conn
 }
 
-// Accept implements net.Listener.
 func (q *connQueue) Accept() (net.Conn, error) {
 	select {
 	case c := <-q.conns:
@@ -172,5 +171,4 @@ func (q *connQueue) Accept() (net.Conn, error) {
 // Close implements net.Listener. The queue ends with its context.
 func (q *connQueue) Close() error { return nil }
 
-// Addr implements net.Listener.
 func (q *connQueue) Addr() net.Addr { return q.addr }

@@ -126,7 +126,6 @@ type progressReader struct {
 	r *request
 }
 
-// Read implements io.Reader.
 func (p progressReader) Read(b []byte) (int, error) {
 	p.r.progress()
 	return p.Reader.Read(b)

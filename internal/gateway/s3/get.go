@@ -266,7 +266,6 @@ type clientWriter struct {
 	failed bool
 }
 
-// Write implements io.Writer.
 func (w *clientWriter) Write(p []byte) (int, error) {
 	w.r.watchdog.Stop()
 	defer w.r.progress()

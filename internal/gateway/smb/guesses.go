@@ -46,7 +46,6 @@ type guesser struct {
 	lift  *time.Timer // at until
 }
 
-// Write implements io.Writer.
 func (g *guesses) Write(p []byte) (int, error) {
 	for part := range bytes.Lines(p) {
 		if g.line = append(g.line, part...); part[len(part)-1] == '\n' || len(g.line) > logLineMax {

@@ -24,19 +24,15 @@ type storage struct {
 
 var _ raft.Storage = (*storage)(nil)
 
-// InitialState implements raft.Storage.
 func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	hs, _, err := s.tail.InitialState()
 	return hs, s.conf, err
 }
 
-// FirstIndex implements raft.Storage.
 func (s *storage) FirstIndex() (uint64, error) { return s.mark.Load().Index + 1, nil }
 
-// LastIndex implements raft.Storage.
 func (s *storage) LastIndex() (uint64, error) { return s.tail.LastIndex() }
 
-// Term implements raft.Storage.
 func (s *storage) Term(index uint64) (uint64, error) {
 	switch mark := s.mark.Load(); {
 	case index < mark.Index:

@@ -42,7 +42,6 @@ type Record struct {
 	Cursor []byte // of the search, and then of Stacks
 }
 
-// Fields implements key.Record.
 func (r *Record) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.CodeLoss(c, &r.Loss)

@@ -109,7 +109,6 @@ func bytesByFate(l *ashlar.Layout, size uint64, fates map[ashlar.PGID]fate) (n [
 // fileRecord is the stored form of an affected file.
 type fileRecord struct{ *ashlar.AffectedFile }
 
-// Fields implements key.Record.
 func (f fileRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.CodeAffectedFile(c, f.AffectedFile)

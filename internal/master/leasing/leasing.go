@@ -58,7 +58,6 @@ type Recall struct {
 	OnWait func() (done func())
 }
 
-// Error implements error.
 func (*Recall) Error() string {
 	return "the operation must wait until other clients have returned their cache leases"
 }
@@ -84,7 +83,6 @@ type openFiles struct {
 // OpenFiles tells what anybody may have open.
 func (t *Tables) OpenFiles() meta.OpenTable { return &openFiles{Tables: t} }
 
-// IsOpen implements meta.OpenTable.
 func (o *openFiles) IsOpen(ino ashlar.Inode) bool {
 	if o.Opens.IsOpen(ino) {
 		return true
@@ -98,7 +96,6 @@ func (o *openFiles) IsOpen(ino ashlar.Inode) bool {
 	return o.Leases.Holds(ino)
 }
 
-// OpenElsewhere implements meta.OpenTable.
 func (o *openFiles) OpenElsewhere(ino ashlar.Inode, by ashlar.SessionID) bool {
 	return o.Opens.OpenElsewhere(ino, by) || o.Leases.HeldElsewhere(ino, by)
 }

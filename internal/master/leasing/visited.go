@@ -14,7 +14,6 @@ type Visited struct {
 	Inodes []ashlar.Inode
 }
 
-// Get implements meta.Tx.
 func (v *Visited) Get(k []byte) ([]byte, bool) {
 	if ino, ok := key.InodeOf(k); ok {
 		v.Inodes = append(v.Inodes, ino)

@@ -13,7 +13,6 @@ type Cluster struct {
 	Created int64
 }
 
-// Fields implements key.Record.
 func (r *Cluster) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Fixed(c, r.ID[:])

@@ -19,7 +19,6 @@ var errNoImageWriters error = ashlar.E("record the writer of an image", ashlar.U
 
 type imageWriterRecord struct{ wire.ImageWriter }
 
-// Fields implements key.Record.
 func (r *imageWriterRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	r.ImageWriter.Fields(c)

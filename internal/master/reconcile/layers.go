@@ -37,7 +37,6 @@ type part struct {
 	hidden    uint32
 }
 
-// Fields implements key.Record.
 func (l *layer) Fields(c *wire.Codec) {
 	wire.List(c, &l.parts, 16*placement.GroupsMax, func(c *wire.Codec, p *part) {
 		wire.U32(c, &p.group)
@@ -128,7 +127,6 @@ type chunk struct {
 // hasEnd is false if no current replica has a header for the chunk.
 func (k *chunk) hasEnd() bool { return k.End > 0 || !k.IsDamaged() }
 
-// Fields implements key.Record.
 func (k *chunk) Fields(c *wire.Codec) {
 	wire.CodeChunkSummary(c, &k.ChunkSummary)
 	wire.U32(c, &k.group)

@@ -188,7 +188,6 @@ func number(k []byte, i int) uint64 { return binary.BigEndian.Uint64(k[1+8*i:]) 
 // Change is the record of a changed file, in the scratch store and in the metadata.
 type Change struct{ ashlar.ChangedFile }
 
-// Fields implements key.Record.
 func (f *Change) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.CodeChangedFile(c, &f.ChangedFile)

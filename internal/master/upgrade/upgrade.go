@@ -19,7 +19,6 @@ const gatewayDocuments = "gateway/"
 
 type buildRecord struct{ wire.Build }
 
-// Fields implements key.Record.
 func (r *buildRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	r.Build.Fields(c)

@@ -99,7 +99,6 @@ type Failure struct {
 	Confirm *Confirmation // set if the command would run with the user's consent
 }
 
-// Error implements error.
 func (f *Failure) Error() string {
 	if f.Next == "" {
 		return f.Text
@@ -138,7 +137,6 @@ type block struct {
 	table *table.Table
 }
 
-// Write implements io.Writer.
 func (o *Output) Write(b []byte) (int, error) {
 	if o.size += len(b); o.size > outputTextMax {
 		o.cut = true

@@ -82,7 +82,6 @@ const formMax = 64 << 10
 // policy has a browser run and load nothing but the console's own files.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// ServeHTTP implements http.Handler.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !private(w, r) {
 		return

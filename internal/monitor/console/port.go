@@ -124,7 +124,6 @@ func (l *begun) await(ctx context.Context, c *conn, secure *tls.Config) {
 	}
 }
 
-// Accept implements net.Listener.
 func (l *begun) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
@@ -141,10 +140,8 @@ type conn struct {
 	slot *socket.Slot
 }
 
-// Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) { return c.r.Read(b) }
 
-// Close implements net.Conn.
 func (c *conn) Close() error {
 	c.slot.Release()
 	return c.Conn.Close()

@@ -74,7 +74,6 @@ type Question struct {
 // AnswerError is a problem that the user solves by changing one answer.
 type AnswerError struct{ Key, Text string }
 
-// Error implements error.
 func (e *AnswerError) Error() string { return e.Text }
 
 // Plan is the work of a task.
@@ -94,7 +93,6 @@ type Plan struct {
 // headline. The steps are not undone, and the instructions say how to continue.
 type Incomplete string
 
-// Error implements error.
 func (e Incomplete) Error() string { return string(e) }
 
 // Step is one command of a plan. A step without a command says that something exists already.

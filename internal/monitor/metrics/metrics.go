@@ -93,7 +93,6 @@ type collector func(context.Context, *scrape) error
 // Describe implements prometheus.Collector. It promises nothing: the series depend on the node's roles.
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()

@@ -16,7 +16,6 @@ type shownFS struct {
 	set *Set
 }
 
-// Usage implements vfs.FS.
 func (f shownFS) Usage(name string) (vfs.Usage, error) {
 	u, err := f.FS.Usage(name)
 	if err == nil {

@@ -72,10 +72,8 @@ func Start(process ashlar.Incarnation, log *slog.Logger) *Watchdog {
 	return w
 }
 
-// Digest implements masterconn.Watchdog.
 func (w *Watchdog) Digest() [32]byte { return w.notice.Digest() }
 
-// SetMasters implements masterconn.Watchdog.
 func (w *Watchdog) SetMasters(addrs []string) {
 	w.mu.Lock()
 	w.masters = addrs

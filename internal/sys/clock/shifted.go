@@ -18,5 +18,4 @@ func NewShifted(inner Clock) *Shifted { return &Shifted{Clock: inner} }
 // Shift makes the time of day wrong by d from now on, whatever it was before.
 func (s *Shifted) Shift(d time.Duration) { s.by.Store(int64(d)) }
 
-// Wall implements Clock.
 func (s *Shifted) Wall() int64 { return s.Clock.Wall() + s.by.Load() }

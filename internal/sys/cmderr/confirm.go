@@ -15,7 +15,6 @@ type Unconfirmed struct {
 	Flags  []string // without dashes
 }
 
-// Error implements error.
 func (u *Unconfirmed) Error() string { return u.Err.Error() }
 
 // Unwrap adds the hint for a terminal to the refusal.

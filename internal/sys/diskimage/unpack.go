@@ -87,7 +87,6 @@ type xzFooterCheck struct {
 	last [2]byte // the last bytes so far that are not zero: zeros may pad a stream
 }
 
-// Read implements io.Reader.
 func (c *xzFooterCheck) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	data := bytes.TrimRight(p[:n], "\x00")
@@ -113,7 +112,6 @@ type decompressor struct {
 	format string
 }
 
-// Read implements io.Reader.
 func (d decompressor) Read(p []byte) (int, error) {
 	n, err := d.r.Read(p)
 	if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is a clean end

@@ -96,7 +96,6 @@ func (c *Scheduler) grant() {
 	}
 }
 
-// Register implements pebble.CompactionScheduler.
 func (c *Scheduler) Register(_ int, db pebble.DBForCompaction) { c.db = db }
 
 // Unregister implements pebble.CompactionScheduler: the engine is not asked any more.
@@ -109,7 +108,6 @@ func (c *Scheduler) Unregister() {
 	}
 }
 
-// TrySchedule implements pebble.CompactionScheduler.
 func (c *Scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -59,7 +59,6 @@ func (e *Engine) releaseCache() {
 // Open implements sorted.Engine. If the directory cannot be written, the store can still be read.
 func (e *Engine) Open(fsys vfs.FS, dir string) (sorted.Store, error) { return e.open(fsys, dir, false) }
 
-// OpenReadOnly implements sorted.Engine.
 func (e *Engine) OpenReadOnly(fsys vfs.FS, dir string) (sorted.Store, error) {
 	return e.open(fsys, dir, true)
 }
@@ -205,7 +204,6 @@ func (s *store) read(f func(*database) error) error {
 	}
 }
 
-// Get implements sorted.Store.
 func (s *store) Get(key []byte) (value []byte, ok bool, err error) {
 	err = s.read(func(db *database) error {
 		v, closer, err := db.Get(key)
@@ -220,7 +218,6 @@ func (s *store) Get(key []byte) (value []byte, ok bool, err error) {
 	return value, ok, err
 }
 
-// Scan implements sorted.Store.
 func (s *store) Scan(lo, hi []byte, f func(key, value []byte) bool) error {
 	var last []byte // a repeated scan continues after this key
 	more := true
@@ -247,7 +244,6 @@ func (s *store) Scan(lo, hi []byte, f func(key, value []byte) bool) error {
 	})
 }
 
-// Apply implements sorted.Store.
 func (s *store) Apply(ops []sorted.Op) error {
 	db, err := s.use(func(*database) error { return nil })
 	if errors.Is(err, sorted.ErrWrite) || err == nil && db.readOnly {
@@ -287,7 +283,6 @@ func (db *database) apply(ops []sorted.Op) (err error) {
 	return db.Flush()
 }
 
-// Close implements sorted.Store.
 func (s *store) Close() (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

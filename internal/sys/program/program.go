@@ -70,7 +70,6 @@ func Guarded(name string) error {
 // head is the beginning of what a program says.
 type head []byte
 
-// Write implements io.Writer.
 func (h *head) Write(b []byte) (int, error) {
 	*h = append(*h, b[:min(len(b), headMax-len(*h))]...)
 	return len(b), nil

@@ -31,7 +31,6 @@ type httpListener struct {
 	a   *Acceptor
 }
 
-// Accept implements net.Listener.
 func (l *httpListener) Accept() (net.Conn, error) {
 	c, slot, err := l.a.accept(l.ctx, l.Listener)
 	if err != nil {

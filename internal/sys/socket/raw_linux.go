@@ -51,7 +51,6 @@ func Waited(r io.Reader) bool {
 	return !ok || s.waited
 }
 
-// Read implements io.Reader.
 func (r *reader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil

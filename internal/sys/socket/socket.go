@@ -35,7 +35,6 @@ type guarded struct {
 	guard func() bool
 }
 
-// Read implements io.Reader.
 func (g guarded) Read(p []byte) (int, error) {
 	n, err := g.r.Read(p)
 	if !g.guard() {

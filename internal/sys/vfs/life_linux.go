@@ -40,7 +40,6 @@ var lifeDirs = map[int64]string{
 // (735e4ae5ba28, "vfs: track per-sb writeback errors and report them to syncfs").
 var lifeSince = [2]int{5, 8}
 
-// Life implements FS.
 func (osFS) Life(name string) (string, error) {
 	life, err := lifeOf(name)
 	if err != nil || life == "" {

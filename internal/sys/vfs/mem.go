@@ -291,7 +291,6 @@ func (m *Mem) create(op, name string, exclusive bool) (*memNode, bool, error) {
 	return n, true, nil
 }
 
-// Create implements FS.
 func (m *Mem) Create(name string) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -302,7 +301,6 @@ func (m *Mem) Create(name string) (File, error) {
 	return &memFile{m: m, n: n, name: name, failures: n.failures}, nil
 }
 
-// Open implements FS.
 func (m *Mem) Open(name string) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -316,7 +314,6 @@ func (m *Mem) Open(name string) (File, error) {
 	return &memFile{m: m, n: n, name: name, failures: n.failures}, nil
 }
 
-// OpenOrCreate implements FS.
 func (m *Mem) OpenOrCreate(name string) (File, bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -327,7 +324,6 @@ func (m *Mem) OpenOrCreate(name string) (File, bool, error) {
 	return &memFile{m: m, n: n, name: name, failures: n.failures}, created, nil
 }
 
-// Remove implements FS.
 func (m *Mem) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -347,7 +343,6 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll implements FS.
 func (m *Mem) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -368,7 +363,6 @@ func (m *Mem) removeTree(at memName) {
 	m.change(memOp{to: at})
 }
 
-// Rename implements FS.
 func (m *Mem) Rename(oldname, newname string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -401,7 +395,6 @@ func (m *Mem) Rename(oldname, newname string) error {
 	return nil
 }
 
-// Link implements Linker.
 func (m *Mem) Link(oldname, newname string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -424,7 +417,6 @@ func (m *Mem) Link(oldname, newname string) error {
 	return nil
 }
 
-// MkdirAll implements FS.
 func (m *Mem) MkdirAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -446,7 +438,6 @@ func (m *Mem) MkdirAll(name string) error {
 	return nil
 }
 
-// List implements FS.
 func (m *Mem) List(name string) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -460,7 +451,6 @@ func (m *Mem) List(name string) ([]string, error) {
 	return slices.Sorted(maps.Keys(n.dir)), nil
 }
 
-// Stat implements FS.
 func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -471,7 +461,6 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	return memInfo{name: path.Base(name), size: n.size, dir: n.dir != nil, mtime: n.mtime}, nil
 }
 
-// SetModTime implements FS.
 func (m *Mem) SetModTime(name string, t time.Time) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -482,7 +471,6 @@ func (m *Mem) SetModTime(name string, t time.Time) error {
 	return err
 }
 
-// SyncDir implements FS.
 func (m *Mem) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -510,7 +498,6 @@ type memLock struct {
 	name string
 }
 
-// Lock implements FS.
 func (m *Mem) Lock(name string) (io.Closer, error) {
 	f, _, err := m.OpenOrCreate(name)
 	if err != nil {
@@ -539,7 +526,6 @@ func (l *memLock) Close() error {
 	return nil
 }
 
-// Usage implements FS.
 func (m *Mem) Usage(name string) (Usage, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

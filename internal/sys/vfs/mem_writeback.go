@@ -20,7 +20,6 @@ func (m *Mem) Life(name string) (string, error) {
 	return fmt.Sprintf("mem %016x", m.life), err
 }
 
-// SyncAll implements FS.
 func (m *Mem) SyncAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -112,7 +111,6 @@ func (f *memFile) told() error {
 	return pathErr("fdatasync", f.name, syscall.EIO)
 }
 
-// Flush implements File.
 func (f *memFile) Flush() error {
 	if err := f.check("sync_file_range", 0); err != nil {
 		return err

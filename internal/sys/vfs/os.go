@@ -69,7 +69,6 @@ func (osFS) Rename(oldname, newname string) error {
 	return Patiently(func() error { return os.Rename(oldname, newname) })
 }
 
-// Link implements Linker.
 func (osFS) Link(oldname, newname string) error {
 	return Patiently(func() error { return os.Link(oldname, newname) })
 }

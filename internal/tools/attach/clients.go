@@ -93,7 +93,6 @@ func loadClients(ctx context.Context, s slot, socket string, image nbdimage.Iden
 	return t, nil
 }
 
-// join implements nbd.Export.Join.
 func (t *clientTable) join(ctx context.Context, c net.Conn) (*nbd.Client, func(goodbye bool), error) {
 	pid, err := peerPID(c)
 	if err != nil {

@@ -42,7 +42,6 @@ func (a connAdmin) EnsureVolume(ctx context.Context, name string) error {
 	return nil
 }
 
-// Removed implements Admin.
 func (a connAdmin) Removed(ctx context.Context) (map[string]bool, error) {
 	keys, err := a.Keys(ctx)
 	removed := map[string]bool{}
@@ -55,18 +54,15 @@ func (a connAdmin) Removed(ctx context.Context) (map[string]bool, error) {
 	return removed, err
 }
 
-// GatewayDrained implements Admin.
 func (a connAdmin) GatewayDrained(ctx context.Context, name string) (bool, error) {
 	all, err := admin.Gateways(ctx, a)
 	return slices.ContainsFunc(all, func(g admin.Gateway) bool { return g.Name == name && g.Drained }), err
 }
 
-// AddMaster implements Admin.
 func (a connAdmin) AddMaster(ctx context.Context, name, addr string) error {
 	return a.Conn.AddMaster(ctx, name, addr, false)
 }
 
-// Enrol implements Admin.
 func (a connAdmin) Enrol(ctx context.Context, name, file string) error {
 	token, err := a.JoinToken(ctx, time.Minute)
 	if err != nil {

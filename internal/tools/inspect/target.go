@@ -38,7 +38,6 @@ var ErrThere = errors.New("the file already exists")
 // be there yet.
 type Dir struct{ Root *os.Root }
 
-// Create implements Target.
 func (d Dir) Create(f *File) (Output, error) {
 	if err := d.Root.MkdirAll(path.Dir(f.Place), DirMode); err != nil {
 		return nil, err
@@ -55,7 +54,6 @@ type dirFile struct {
 	root *os.Root
 }
 
-// Finish implements Output.
 func (w *dirFile) Finish(f *File) error {
 	err := w.Truncate(int64(f.Size))
 	if owner := errors.Join(w.Chown(int(f.UID), int(f.GID)), w.Chmod(f.FileMode())); owner != nil {
@@ -67,7 +65,6 @@ func (w *dirFile) Finish(f *File) error {
 	return w.root.Chtimes(f.Place, time.Time{}, f.ModTime())
 }
 
-// Abort implements Output.
 func (w *dirFile) Abort() { _ = w.Close() } // it is told already why
 
 // ModTime is when the file was last changed, as far as its chunks tell.

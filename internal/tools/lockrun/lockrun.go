@@ -19,7 +19,6 @@ type LostError struct {
 	detail string
 }
 
-// Error implements error.
 func (e *LostError) Error() string { return "lock " + e.lock + " was lost" + e.detail }
 
 func notRenewed(l *client.Lock) error {

@@ -29,7 +29,6 @@ func IsDaemon() bool { return os.Getenv(readyEnv) != "" }
 // ChildError means that a child process failed and has printed the reason itself.
 type ChildError struct{ Status int }
 
-// Error implements error.
 func (e ChildError) Error() string { return fmt.Sprintf("exit status %d", e.Status) }
 
 // readyPipe returns the pipe to the waiting parent, or nil if this process is not the daemon.

@@ -169,5 +169,4 @@ func (w *volumeFile) inPrivateDirectory() bool {
 	}
 }
 
-// Abort implements inspect.Output.
 func (w *volumeFile) Abort() { _ = w.Close() } // the caller has reported the failure

@@ -8,7 +8,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Documents implements ashlar.DocumentReader.
 func (c *Conn) Documents(ctx context.Context, prefix string) (docs []ashlar.Document, revision uint64, err error) {
 	q := &wire.ListDocuments{Prefix: prefix}
 	for {
@@ -35,7 +34,6 @@ func (c *Conn) Documents(ctx context.Context, prefix string) (docs []ashlar.Docu
 	}
 }
 
-// PutDocuments implements ashlar.DocumentStore.
 func (c *Conn) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
 	return c.Do(ctx, PutMessage(docs), &wire.DocumentsReply{})
 }

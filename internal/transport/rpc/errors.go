@@ -21,7 +21,6 @@ type NotLeaderError struct {
 	Leader string
 }
 
-// Error implements error.
 func (e *NotLeaderError) Error() string {
 	if e.Leader == "" {
 		return "no leader is known"

@@ -49,7 +49,6 @@ func newLink(c net.Conn) *link {
 // widen gives a link whose handshake is over a buffer of n bytes. Reads pass the small one by.
 func (l *link) widen(n int) { l.raw = bufio.NewReaderSize(l.raw, n) }
 
-// Read implements io.Reader.
 func (l *link) Read(p []byte) (int, error) { return l.in.Read(p) }
 
 // Write implements io.Writer, for a link that has no writer yet.
@@ -87,7 +86,6 @@ type counted struct {
 	n *atomic.Uint64
 }
 
-// Read implements io.Reader.
 func (c counted) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	c.n.Add(uint64(n))

@@ -41,7 +41,6 @@ type tlsSocket struct {
 	out *output    // while frames are sealed
 }
 
-// Read implements net.Conn.
 func (s *tlsSocket) Read(p []byte) (int, error) {
 	raw := s.link.raw
 	if s.hurried && raw.Buffered() < tlsHeaderSize {
@@ -59,7 +58,6 @@ func (s *tlsSocket) Read(p []byte) (int, error) {
 	return n, cutShort(err)
 }
 
-// Write implements net.Conn.
 func (s *tlsSocket) Write(p []byte) (int, error) {
 	if !s.shaken {
 		return s.Conn.Write(p)

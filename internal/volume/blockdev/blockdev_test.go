@@ -72,12 +72,10 @@ func (d *disk) do(ref *object.Ref, f func()) error {
 	return nil
 }
 
-// ReadAt implements Data.
 func (d *disk) ReadAt(_ context.Context, ref *object.Ref, p []byte, off uint64) error {
 	return d.do(ref, func() { copy(p, d.data[off:]) })
 }
 
-// WriteAt implements Data.
 func (d *disk) WriteAt(ctx context.Context, ref *object.Ref, p []byte, off uint64, _ uint32) error {
 	if d.hold != nil {
 		d.held.Add(1)
@@ -91,7 +89,6 @@ func (d *disk) WriteAt(ctx context.Context, ref *object.Ref, p []byte, off uint6
 	return d.do(ref, func() { copy(d.data[off:], p) })
 }
 
-// SyncGroups implements Data.
 func (d *disk) SyncGroups(_ context.Context, ref *object.Ref, groups []ashlar.PGID) error {
 	if d.slow != nil && len(groups) > 0 {
 		<-d.slow
@@ -99,7 +96,6 @@ func (d *disk) SyncGroups(_ context.Context, ref *object.Ref, groups []ashlar.PG
 	return d.do(ref, func() { d.syncs++; d.synced = groups })
 }
 
-// Zero implements Data.
 func (d *disk) Zero(_ context.Context, ref *object.Ref, off, n uint64) error {
 	if off < d.shared {
 		return ashlar.NoSpace
@@ -107,7 +103,6 @@ func (d *disk) Zero(_ context.Context, ref *object.Ref, off, n uint64) error {
 	return d.do(ref, func() { d.zeros++; clear(d.data[off : off+n]) })
 }
 
-// Data implements Data.
 func (d *disk) Data(ctx context.Context, ref *object.Ref, off, n uint64) (runs [][2]uint64, err error) {
 	for end := off + n; off < end; {
 		from, err := d.Seek(ctx, ref, off, end, false)

@@ -153,7 +153,6 @@ func (r *Reader) free(p *piece) {
 	}
 }
 
-// Read implements io.Reader.
 func (r *Reader) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		if err := r.advance(); err != nil {

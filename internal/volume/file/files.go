@@ -37,16 +37,12 @@ func (t *files) state(ino ashlar.Inode) *inode {
 	return t.m[ino]
 }
 
-// Lock implements names.Files.
 func (t *files) Lock() { t.mu.Lock() }
 
-// Unlock implements names.Files.
 func (t *files) Unlock() { t.mu.Unlock() }
 
-// IsOpen implements names.Files.
 func (t *files) IsOpen(ino ashlar.Inode) bool { return t.m[ino] != nil }
 
-// Registers implements names.Files.
 func (t *files) Registers(ino ashlar.Inode) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,7 +53,6 @@ func (t *files) Registers(ino ashlar.Inode) bool {
 	return i != nil
 }
 
-// Take implements names.Files.
 func (t *files) Take(e *wire.Entry, own bool) ashlar.Attr {
 	i := t.state(e.Attr.Inode)
 	if i == nil {
@@ -67,7 +62,6 @@ func (t *files) Take(e *wire.Entry, own bool) ashlar.Attr {
 	return i.view()
 }
 
-// TakeAttr implements names.Files.
 func (t *files) TakeAttr(a ashlar.Attr, own bool) ashlar.Attr {
 	i := t.state(a.Inode)
 	if i == nil {
@@ -83,7 +77,6 @@ func (t *files) TakeAttr(a ashlar.Attr, own bool) ashlar.Attr {
 	return i.view()
 }
 
-// Place implements names.Files.
 func (t *files) Place(ino ashlar.Inode, o wire.Object, hint string) {
 	i := t.state(ino)
 	if i == nil {
@@ -96,7 +89,6 @@ func (t *files) Place(ino ashlar.Inode, o wire.Object, hint string) {
 	}
 }
 
-// Attr implements names.Files.
 func (t *files) Attr(ino ashlar.Inode) (a ashlar.Attr, ok bool) {
 	if i := t.state(ino); i != nil {
 		a = i.view()
@@ -104,7 +96,6 @@ func (t *files) Attr(ino ashlar.Inode) (a ashlar.Attr, ok bool) {
 	return a, a.Inode != 0 // an open that is under way knows nothing yet
 }
 
-// Accessed implements names.Files.
 func (t *files) Accessed(ino ashlar.Inode, was, at int64) {
 	i := t.state(ino)
 	if i == nil {
@@ -117,7 +108,6 @@ func (t *files) Accessed(ino ashlar.Inode, was, at int64) {
 	}
 }
 
-// Wanted implements names.Files.
 func (t *files) Wanted(ino ashlar.Inode) {
 	i := t.state(ino)
 	if i == nil {
@@ -128,7 +118,6 @@ func (t *files) Wanted(ino ashlar.Inode) {
 	i.patches.waitNoMore()
 }
 
-// IsMapped implements names.Files.
 func (t *files) IsMapped(ino ashlar.Inode) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,31 +125,26 @@ func (t *files) IsMapped(ino ashlar.Inode) bool {
 	return i != nil && i.opens.paged > 0
 }
 
-// IsSizing implements names.Files.
 func (t *files) IsSizing(ino ashlar.Inode) bool {
 	i := t.state(ino)
 	return i != nil && i.caches.sizing.Load() > 0
 }
 
-// IsWritten implements names.Files.
 func (t *files) IsWritten(ino ashlar.Inode) bool {
 	i := t.state(ino)
 	return i == nil || !i.pending()
 }
 
-// Dropped implements names.Files.
 func (t *files) Dropped(ino ashlar.Inode) {
 	if i := t.state(ino); i != nil {
 		i.caches.recalled.Store(int64(i.fs.o.Clock.Now()))
 	}
 }
 
-// ReturnLocks implements names.Files.
 func (t *files) ReturnLocks(ino ashlar.Inode) {
 	t.fs.grants.giveBack(t.fs.work.Base, ino, names.ContendedFor)
 }
 
-// Left implements names.Files.
 func (t *files) Left(ino ashlar.Inode) {
 	if i := t.state(ino); i != nil {
 		i.leftToOthers()

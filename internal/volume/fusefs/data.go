@@ -59,7 +59,6 @@ func (f *filesystem) opened(h *file.Handle, flags file.Flags, by uint32, out *fu
 	}
 }
 
-// Open implements fuse.RawFileSystem.
 func (f *filesystem) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
@@ -108,7 +107,6 @@ func (f *filesystem) create(ctx context.Context, by ashlar.Cred, m *wire.Make, f
 	return again, flags, err
 }
 
-// Create implements fuse.RawFileSystem.
 func (f *filesystem) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
@@ -150,7 +148,6 @@ func (f *filesystem) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.Cre
 	return f.entry(&in.InHeader, "tmpfile", f.inode(in.NodeId), "", &out.EntryOut, h.Attr(), nil)
 }
 
-// Read implements fuse.RawFileSystem.
 func (f *filesystem) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	n, status := f.read(in, buf)
 	return fuse.ReadResultData(buf[:n]), status
@@ -195,7 +192,6 @@ const (
 	writeKillPriv  = 1 << 2
 )
 
-// Write implements fuse.RawFileSystem.
 func (f *filesystem) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	h, ok := f.files.get(in.Fh)
 	if !ok {
@@ -332,7 +328,6 @@ func (f *filesystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	return f.status("close", err)
 }
 
-// Fsync implements fuse.RawFileSystem.
 func (f *filesystem) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	h, ok := f.files.get(in.Fh)
 	if !ok {

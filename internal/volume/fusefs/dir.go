@@ -26,30 +26,25 @@ type openDir struct {
 
 const dots = 2
 
-// OpenDir implements fuse.RawFileSystem.
 func (f *filesystem) OpenDir(_ <-chan struct{}, _ *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	out.Fh = f.dirs.add(&openDir{})
 	return fuse.OK
 }
 
-// ReleaseDir implements fuse.RawFileSystem.
 func (f *filesystem) ReleaseDir(in *fuse.ReleaseIn) { f.dirs.remove(in.Fh) }
 
-// FsyncDir implements fuse.RawFileSystem.
 func (f *filesystem) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
 	return f.status("fsync", f.fs.SyncNamesOf(ctx, f.inode(in.NodeId)))
 }
 
-// ReadDir implements fuse.RawFileSystem.
 func (f *filesystem) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	return f.readdir(in, false, func(d *wire.DirEntry, off uint64) bool {
 		return out.AddDirEntry(f.dirent(d, off))
 	})
 }
 
-// ReadDirPlus implements fuse.RawFileSystem.
 func (f *filesystem) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	return f.readdir(in, true, func(d *wire.DirEntry, off uint64) bool {
 		e := out.AddDirLookupEntry(f.dirent(d, off))

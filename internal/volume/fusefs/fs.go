@@ -102,7 +102,6 @@ type filesystem struct {
 // String names the file system in the kernel's list of mounts.
 func (f *filesystem) String() string { return "ashlar" }
 
-// Init implements fuse.RawFileSystem.
 func (f *filesystem) Init(s *fuse.Server) { f.server.Store(s) }
 
 // OnUnmount implements fuse.RawFileSystem: there is nobody to tell any more.

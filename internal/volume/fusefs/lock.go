@@ -51,7 +51,6 @@ func (f *filesystem) lockRequest(in *fuse.LkIn) (*openFile, wire.Lock, fuse.Stat
 	return h, l, fuse.OK
 }
 
-// GetLk implements fuse.RawFileSystem.
 func (f *filesystem) GetLk(_ <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
 	h, l, status := f.lockRequest(in)
 	if !status.Ok() {
@@ -82,7 +81,6 @@ func sameHost(client string) bool {
 	return err == nil && strings.HasPrefix(client, host+":")
 }
 
-// SetLk implements fuse.RawFileSystem.
 func (f *filesystem) SetLk(_ <-chan struct{}, in *fuse.LkIn) fuse.Status {
 	h, l, status := f.lockRequest(in)
 	if !status.Ok() {

@@ -59,7 +59,6 @@ func (f *filesystem) entry(by *fuse.InHeader, op string, dir ashlar.Inode, name 
 	return fuse.OK
 }
 
-// Lookup implements fuse.RawFileSystem.
 func (f *filesystem) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
@@ -94,14 +93,12 @@ func (f *filesystem) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, ou
 	return status
 }
 
-// Forget implements fuse.RawFileSystem.
 func (f *filesystem) Forget(node, _ uint64) {
 	if !isTwin(node) {
 		f.told.forgotten(f.inode(node))
 	}
 }
 
-// GetAttr implements fuse.RawFileSystem.
 func (f *filesystem) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	a, err := f.getAttr(&in.InHeader)
 	status := f.attr(&in.InHeader, "stat", out, a, err)
@@ -124,7 +121,6 @@ func (f *filesystem) attr(by *fuse.InHeader, op string, out *fuse.AttrOut, a ash
 	return fuse.OK
 }
 
-// SetAttr implements fuse.RawFileSystem.
 func (f *filesystem) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	m := &wire.SetAttr{Inode: f.inode(in.NodeId)}
 	for _, b := range []struct{ fuse, wire uint32 }{
@@ -197,7 +193,6 @@ func (f *filesystem) make(op string, h *fuse.InHeader, m *wire.Make, out *fuse.E
 	return f.entry(h, op, m.Parent, m.Name, out, a, f.named(ctx, h, err))
 }
 
-// Mknod implements fuse.RawFileSystem.
 func (f *filesystem) Mknod(_ <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
 	t := ashlar.FileType(in.Mode & syscall.S_IFMT >> 12)
 	if t == 0 {
@@ -208,19 +203,16 @@ func (f *filesystem) Mknod(_ <-chan struct{}, in *fuse.MknodIn, name string, out
 	}, out)
 }
 
-// Mkdir implements fuse.RawFileSystem.
 func (f *filesystem) Mkdir(_ <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
 	return f.make("mkdir", &in.InHeader, &wire.Make{
 		Name: name, Type: ashlar.TypeDir, Mode: uint16(in.Mode & ashlar.ModeMask), Umask: uint16(in.Umask),
 	}, out)
 }
 
-// Symlink implements fuse.RawFileSystem.
 func (f *filesystem) Symlink(_ <-chan struct{}, h *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
 	return f.make("symlink", h, &wire.Make{Name: name, Type: ashlar.TypeSymlink, Mode: 0o777, Target: target}, out)
 }
 
-// Readlink implements fuse.RawFileSystem.
 func (f *filesystem) Readlink(_ <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.Status) {
 	ctx, cancel := f.context()
 	defer cancel()
@@ -234,7 +226,6 @@ func (f *filesystem) Readlink(_ <-chan struct{}, h *fuse.InHeader) ([]byte, fuse
 	return []byte(target), f.refused(h, "readlink", err)
 }
 
-// Link implements fuse.RawFileSystem.
 func (f *filesystem) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
@@ -256,17 +247,14 @@ func (f *filesystem) remove(op string, h *fuse.InHeader, name string, dir bool) 
 	return f.unnamed(h, op, f.named(ctx, h, err))
 }
 
-// Unlink implements fuse.RawFileSystem.
 func (f *filesystem) Unlink(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
 	return f.remove("unlink", h, name, false)
 }
 
-// Rmdir implements fuse.RawFileSystem.
 func (f *filesystem) Rmdir(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
 	return f.remove("rmdir", h, name, true)
 }
 
-// Rename implements fuse.RawFileSystem.
 func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name string) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()

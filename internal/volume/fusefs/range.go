@@ -10,7 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// Fallocate implements fuse.RawFileSystem.
 func (f *filesystem) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	h, ok := f.files.get(in.Fh)
 	if !ok {

@@ -8,7 +8,6 @@ import "github.com/hanwen/go-fuse/v2/fuse"
 // request only to virtiofs and fuseblk (fuse_sync_fs in fs/fuse/inode.c).
 const capSyncFS = 1 << 44
 
-// syncFS implements FUSE_SYNCFS.
 func (f *filesystem) syncFS() fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()

@@ -54,7 +54,6 @@ func copyOut(dest, v []byte) (uint32, fuse.Status) {
 	return uint32(len(v)), fuse.OK
 }
 
-// ListXAttr implements fuse.RawFileSystem.
 func (f *filesystem) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
 	if a, ok := f.fs.Known(f.inode(h.NodeId)); ok && a.Flags&ashlar.NoXattrs != 0 {
 		return 0, fuse.OK
@@ -72,7 +71,6 @@ func (f *filesystem) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dest []byte)
 	return copyOut(dest, b)
 }
 
-// SetXAttr implements fuse.RawFileSystem.
 func (f *filesystem) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
@@ -85,7 +83,6 @@ func (f *filesystem) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name strin
 	return f.refused(&in.InHeader, "setxattr", f.altered(ctx, &in.InHeader, err))
 }
 
-// RemoveXAttr implements fuse.RawFileSystem.
 func (f *filesystem) RemoveXAttr(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()

@@ -110,7 +110,6 @@ func (f *fakes) get(fn func()) {
 	fn()
 }
 
-// Do implements Masters.
 func (f *fakes) Do(ctx context.Context, _ ashlar.Cred, body, reply wire.Message) error {
 	m := body.(*wire.GetGroups)
 	end := time.NewTimer(500 * time.Millisecond)
@@ -138,21 +137,18 @@ func (f *fakes) Do(ctx context.Context, _ ashlar.Cred, body, reply wire.Message)
 	}
 }
 
-// WaitSession implements Masters.
 func (f *fakes) WaitSession(context.Context) (ashlar.SessionID, <-chan struct{}, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.session, f.lost, nil
 }
 
-// Ticket implements Masters.
 func (f *fakes) Ticket() []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return []byte(f.ticket)
 }
 
-// NotifyTicket implements Masters.
 func (f *fakes) NotifyTicket(fn func([]byte)) { f.onTicket = append(f.onTicket, fn) }
 
 // newSession replaces the session as Conn does.

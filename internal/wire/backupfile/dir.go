@@ -84,7 +84,6 @@ func (d Dir) describe(out *wire.BackupFile) error {
 	return err
 }
 
-// Write implements Store.
 func (d Dir) Write(_ context.Context, id string, off uint64, data []byte, last bool) error {
 	partial, err := d.name(id, partialSuffix)
 	if err != nil {
@@ -139,7 +138,6 @@ func (d Dir) removePartials() error {
 	return err
 }
 
-// Read implements Store.
 func (d Dir) Read(_ context.Context, id string, off uint64) ([]byte, error) {
 	name, err := d.name(id, Suffix+d.Extension)
 	if err != nil {
@@ -165,7 +163,6 @@ func (d Dir) Read(_ context.Context, id string, off uint64) ([]byte, error) {
 	return b[:n], err
 }
 
-// Remove implements Store.
 func (d Dir) Remove(_ context.Context, id string) error {
 	name, err := d.name(id, Suffix+d.Extension)
 	if err != nil {

@@ -48,12 +48,10 @@ func (d Disk) call(ctx context.Context, req, reply wire.Message) error {
 	return d.Call(ctx, d.Addr, req, reply)
 }
 
-// Write implements Store.
 func (d Disk) Write(ctx context.Context, id string, off uint64, data []byte, last bool) error {
 	return d.call(ctx, &wire.WriteBackupFile{BackupAt: wire.BackupAt{Disk: d.UUID, ID: id}, Off: off, Data: data, Last: last}, &wire.Empty{})
 }
 
-// Read implements Store.
 func (d Disk) Read(ctx context.Context, id string, off uint64) ([]byte, error) {
 	var reply wire.BackupData
 	if err := d.call(ctx, &wire.ReadBackupFile{BackupAt: wire.BackupAt{Disk: d.UUID, ID: id}, Off: off}, &reply); err != nil {
@@ -62,7 +60,6 @@ func (d Disk) Read(ctx context.Context, id string, off uint64) ([]byte, error) {
 	return reply.Data, nil
 }
 
-// Remove implements Store.
 func (d Disk) Remove(ctx context.Context, id string) error {
 	return d.call(ctx, &wire.RemoveBackupFile{BackupAt: wire.BackupAt{Disk: d.UUID, ID: id}}, &wire.Empty{})
 }
@@ -107,7 +104,6 @@ type Upload struct {
 	piece []byte
 }
 
-// Write implements io.Writer.
 func (u *Upload) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		if len(u.piece) == wire.BackupPieceMax {

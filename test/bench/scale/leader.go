@@ -116,7 +116,6 @@ func (l *leader) makeOf(m *wire.Make) (ashlar.Inode, error) {
 	return reply.(*wire.Entry).Attr.Inode, nil
 }
 
-// Get implements meta.Tx.
 func (l *leader) Get(k []byte) ([]byte, bool) {
 	if op, ok := l.over.Get(string(k)); ok {
 		return op.Value, !op.Delete
@@ -135,10 +134,8 @@ func (l *leader) Get(k []byte) ([]byte, bool) {
 	return v, ok
 }
 
-// Set implements meta.Tx.
 func (l *leader) Set(k, v []byte) { l.write(kv.Op{Key: k, Value: v}) }
 
-// Delete implements meta.Tx.
 func (l *leader) Delete(k []byte) { l.write(kv.Op{Key: k, Delete: true}) }
 
 func (l *leader) write(op kv.Op) { l.over.Set(string(op.Key), op) }
@@ -178,7 +175,6 @@ func read(store *kv.Store, env *meta.Env, s ashlar.SessionID, body wire.Message)
 	return reply, err
 }
 
-// Get implements meta.Tx.
 func (v *view) Get(k []byte) ([]byte, bool) {
 	b, ok, err := v.snap.Get(k)
 	if err != nil {
@@ -187,17 +183,14 @@ func (v *view) Get(k []byte) ([]byte, bool) {
 	return b, ok
 }
 
-// Scan implements meta.Tx.
 func (v *view) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 	if err := v.snap.Scan(lo, hi, false, fn); err != nil {
 		v.err = err
 	}
 }
 
-// Set implements meta.Tx.
 func (*view) Set(_, _ []byte) { panic("scale: a read writes") }
 
-// Delete implements meta.Tx.
 func (*view) Delete(_ []byte) { panic("scale: a read writes") }
 
 // nobody is an open table without entries.
@@ -209,7 +202,6 @@ func (nobody) OpenElsewhere(ashlar.Inode, ashlar.SessionID) bool { return false 
 // groups places data in groups 1 to n in turn.
 type groups int
 
-// Choose implements meta.Placer.
 func (g groups) Choose(_ uint32, n int, seed uint64) ([]ashlar.PGID, error) {
 	out := make([]ashlar.PGID, min(n, int(g)))
 	for i := range out {
@@ -221,10 +213,8 @@ func (g groups) Choose(_ uint32, n int, seed uint64) ([]ashlar.PGID, error) {
 // space is an empty pool.
 type space struct{}
 
-// Space implements meta.Space.
 func (space) Space(uint32) (total, free uint64) { return 1 << 40, 1 << 40 }
 
 func (space) FreeInodes(uint32) uint64 { return 1 << 40 }
 
-// Allow implements meta.Space.
 func (space) Allow(uint32, ashlar.SessionID) (uint64, time.Duration) { return 0, 0 }

@@ -43,7 +43,6 @@ func end(err error) syscall.Errno {
 	return fs.ToErrno(err)
 }
 
-// Getattr implements fs.NodeGetattrer.
 func (f *file) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	out.Mode, out.Size, out.Blksize = syscall.S_IFREG|0o600, uint64(f.size), sector
 	return 0
@@ -63,13 +62,11 @@ func (f *file) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Err
 // opened is a handle: go-fuse tells of the end of those only that are not nil.
 type opened struct{}
 
-// Release implements fs.NodeReleaser.
 func (f *file) Release(context.Context, fs.FileHandle) syscall.Errno {
 	f.release.Do(func() { close(f.released) })
 	return 0
 }
 
-// Read implements fs.NodeReader.
 func (f *file) Read(_ context.Context, _ fs.FileHandle, p []byte, off int64) (fuse.ReadResult, syscall.Errno) {
 	if e := f.gate.pass(reading); e != 0 {
 		return nil, e
@@ -78,7 +75,6 @@ func (f *file) Read(_ context.Context, _ fs.FileHandle, p []byte, off int64) (fu
 	return fuse.ReadResultData(p[:n]), end(err)
 }
 
-// Write implements fs.NodeWriter.
 func (f *file) Write(_ context.Context, _ fs.FileHandle, p []byte, off int64) (uint32, syscall.Errno) {
 	if e := f.gate.pass(writing); e != 0 {
 		return 0, e
@@ -98,7 +94,6 @@ func (f *file) Allocate(_ context.Context, _ fs.FileHandle, off, size uint64, mo
 	return end(f.store.zero(int64(off), int64(size)))
 }
 
-// Fsync implements fs.NodeFsyncer.
 func (f *file) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	if e := f.gate.pass(flushing); e != 0 {
 		return e

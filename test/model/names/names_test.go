@@ -56,7 +56,6 @@ func (m *masters) evaluate(cred ashlar.Cred, body, reply wire.Message) error {
 	return nil
 }
 
-// Do implements Asker.
 func (m *masters) Do(_ context.Context, cred ashlar.Cred, body, reply wire.Message) error {
 	if m.lie != nil && m.lie(body, reply) {
 		return nil

@@ -42,7 +42,6 @@ var kinds = map[nfstest.Status]ashlar.Kind{
 	nfstest.ErrIsDir: ashlar.IsDir, nfstest.ErrInval: ashlar.Invalid, nfstest.ErrNotEmpty: ashlar.NotEmpty, nfstest.ErrStale: ashlar.Stale,
 }
 
-// Begin implements names.Notes.
 func (a *asker) Begin(o *history.Op) {
 	switch o.Kind {
 	case history.Unlink, history.Rmdir:
@@ -57,7 +56,6 @@ func (a *asker) Begin(o *history.Op) {
 	a.w.Notes.Begin(o)
 }
 
-// End implements names.Notes.
 func (a *asker) End(o *history.Op, err error) {
 	word, answered := history.Errno(err)
 	switch {
@@ -72,10 +70,8 @@ func (a *asker) End(o *history.Op, err error) {
 	a.w.Notes.Record(o)
 }
 
-// Full implements names.Notes.
 func (a *asker) Full(key string) bool { return a.w.Notes.Full(key) }
 
-// Do implements names.Asker.
 func (a *asker) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) (err error) {
 	c, h := a.w.Mount.As(cred.UID), a.handles
 	var told nfstest.Attr

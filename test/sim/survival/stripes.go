@@ -100,7 +100,6 @@ func (x *stream) page(code wire.Code, position, page int) []byte {
 	return pages[position]
 }
 
-// ReadStripe implements chunkstore.StripeReader.
 func (s *Shards) ReadStripe(ref wire.StripeRef, off uint32, dst []byte) (missing []int, err error) {
 	x := s.load(ref.ID)
 	if len(ref.Layout) == 0 && x.info != nil {

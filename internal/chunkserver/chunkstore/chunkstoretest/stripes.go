@@ -46,7 +46,6 @@ func (s *Stripes) Encode(d *chunkstore.Disk, k chunkstore.Key) (*wire.ColdBlocks
 	return cold, nil
 }
 
-// ReadStripe implements chunkstore.StripeReader.
 func (s *Stripes) ReadStripe(ref wire.StripeRef, off uint32, dst []byte) (missing []int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -150,7 +150,6 @@ type RejectError struct {
 	Header pdu.Header
 }
 
-// Error implements error.
 func (e *RejectError) Error() string { return fmt.Sprintf("rejected: reason %d", e.Reason) }
 
 // Wait returns the result of the command that ends next. It sends data that the

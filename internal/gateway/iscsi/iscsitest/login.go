@@ -41,7 +41,6 @@ type LoginError struct {
 	Keys   map[string]string // what came with it
 }
 
-// Error implements error.
 func (e *LoginError) Error() string { return fmt.Sprintf("login status %04x", uint16(e.Status)) }
 
 // Dial connects and logs in.

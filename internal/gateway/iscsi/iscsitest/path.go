@@ -41,7 +41,6 @@ func (r *Result) Again() bool {
 // DiskError is how a command ended where a machine tells its programs of an error.
 type DiskError struct{ *Result }
 
-// Error implements error.
 func (e DiskError) Error() string { return fmt.Sprintf("status %#x, sense % x", e.Status, e.Sense) }
 
 // Try sends a command once, unless there is a unit attention to be heard first.

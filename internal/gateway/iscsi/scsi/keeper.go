@@ -24,14 +24,12 @@ type MemoryKeeper struct {
 	value []byte
 }
 
-// Load implements Keeper.
 func (k *MemoryKeeper) Load(ctx context.Context) ([]byte, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.value, ctx.Err()
 }
 
-// Update implements Keeper.
 func (k *MemoryKeeper) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

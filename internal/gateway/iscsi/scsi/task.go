@@ -328,13 +328,10 @@ func (c *taskContext) made() context.Context {
 	return c.real
 }
 
-// Deadline implements context.Context.
 func (c *taskContext) Deadline() (time.Time, bool) { return c.parent.Deadline() }
 
-// Done implements context.Context.
 func (c *taskContext) Done() <-chan struct{} { return c.made().Done() }
 
-// Err implements context.Context.
 func (c *taskContext) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

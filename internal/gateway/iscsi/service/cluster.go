@@ -29,22 +29,18 @@ type session struct {
 	conn *adminconn.Conn
 }
 
-// Ask implements Cluster.
 func (s session) Ask(ctx context.Context, addr string, m, reply wire.Message) error {
 	return s.conn.Ask(ctx, addr, m, reply)
 }
 
-// WatchDocumentNames implements Cluster.
 func (s session) WatchDocumentNames(ctx context.Context, prefix string, revision uint64) (*wire.DocumentNames, error) {
 	return s.conn.WatchDocumentNames(ctx, prefix, revision)
 }
 
-// OpenTargetSecret implements Cluster.
 func (s session) OpenTargetSecret(ctx context.Context, record string, sealed []byte) ([]byte, error) {
 	return s.conn.OpenTargetSecret(ctx, record, sealed)
 }
 
-// Share implements Cluster.
 func (s session) Share(ctx context.Context, name string) (func(), error) {
 	l, err := s.Lock(ctx, name, client.PR)
 	if err != nil {
@@ -53,10 +49,8 @@ func (s session) Share(ctx context.Context, name string) (func(), error) {
 	return func() { unlock(l) }, nil
 }
 
-// Life implements Cluster.
 func (s session) Life() uint64 { return uint64(s.Session()) }
 
-// Own implements Cluster.
 func (s session) Own(ctx context.Context, name string) (<-chan struct{}, func(), error) {
 	l, err := s.Lock(ctx, state.GatewayLocks+name, client.EX)
 	if err != nil {
@@ -68,7 +62,6 @@ func (s session) Own(ctx context.Context, name string) (<-chan struct{}, func(),
 // powerLock is held by a gateway that looks who else lives.
 const powerLock = "gateways"
 
-// Others implements Cluster.
 func (s session) Others(ctx context.Context, name string) (others []string, release func(), err error) {
 	l, err := s.Lock(ctx, powerLock, client.EX)
 	if err != nil {
@@ -93,12 +86,10 @@ func unlock(l *client.Lock) {
 	_ = l.Unlock(ctx) // it goes on otherwise
 }
 
-// PutIn implements Cluster.
 func (s session) PutIn(ctx context.Context, life uint64, docs ...ashlar.Document) error {
 	return s.PutDocumentsIn(ctx, ashlar.SessionID(life), docs...)
 }
 
-// Describe implements Cluster.
 func (s session) Describe(ctx context.Context, source string) (About, error) {
 	i, err := s.SourceInfo(ctx, source)
 	if err != nil {
@@ -107,7 +98,6 @@ func (s session) Describe(ctx context.Context, source string) (About, error) {
 	return About{UUID: i.UUID, Size: i.Size, BlockSize: i.BlockSize}, nil
 }
 
-// Open implements Cluster.
 func (s session) Open(ctx context.Context, source, uuid string, readOnly bool) (Image, error) {
 	if !readOnly {
 		i, err := s.OpenImage(ctx, source, client.OpenImage{Wait: true, UUID: uuid, Remote: true})
@@ -128,7 +118,6 @@ func (s session) Open(ctx context.Context, source, uuid string, readOnly bool) (
 	return snapshot{i, l}, nil
 }
 
-// OpenBeside implements Cluster.
 func (s session) OpenBeside(ctx context.Context, source, uuid string) (Image, error) {
 	i, err := s.OpenImage(ctx, source, client.OpenImage{ReadOnly: true, UUID: uuid})
 	if err != nil {
@@ -143,7 +132,6 @@ type snapshot struct {
 	lock *client.Lock
 }
 
-// Close implements Image.
 func (s snapshot) Close(ctx context.Context) error {
 	defer unlock(s.lock)
 	return s.Image.Close(ctx)

@@ -106,7 +106,6 @@ func accounts(all *admin.Targets, in []string, out string) ([]iscsi.Account, *is
 	return list, &iscsi.Account{Name: out, Secret: secret}, err
 }
 
-// DiscoveryAccounts implements iscsi.Directory.
 func (d directory) DiscoveryAccounts(ctx context.Context) ([]iscsi.Account, *iscsi.Account, error) {
 	_, all, err := d.config()
 	if err != nil {
@@ -118,7 +117,6 @@ func (d directory) DiscoveryAccounts(ctx context.Context) ([]iscsi.Account, *isc
 	return accounts(all, in, out)
 }
 
-// Access implements iscsi.Directory.
 func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator) (*iscsi.Access, error) {
 	s, all, err := d.config()
 	if err != nil {

@@ -42,7 +42,6 @@ type route struct {
 // forwards numbers the commands that this process has sent to others.
 var forwards atomic.Uint64
 
-// Do implements scsi.Remote.
 func (r *route) Do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 	if q.Action == scsi.Execute && max(len(q.Command.Out), int(q.Command.InMax)) > ashlar.IOMax {
 		if a, err, ok := r.doInPieces(ctx, q); ok {
@@ -158,7 +157,6 @@ func (r *route) askBacklog(ctx context.Context, m *wire.Forward) (time.Duration,
 	return time.Duration(a.DelayMs) * time.Millisecond, a.Outcome == wire.ForwardWait
 }
 
-// Reaches implements scsi.Remote.
 func (r *route) Reaches() bool {
 	since := r.i.lost.Load()
 	return since == 0 || r.i.own.Load() != nil || r.i.s.conf.Clock.Now().Sub(clock.Time(since)) < cmp.Or(r.i.s.conf.hold, holdMax)

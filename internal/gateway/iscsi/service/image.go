@@ -309,7 +309,6 @@ func (i *image) rename(source string) {
 	i.source = source
 }
 
-// Size implements scsi.Device.
 func (i *image) Size() uint64 {
 	if o := i.own.Load(); o != nil {
 		return (*o).Size()
@@ -320,7 +319,6 @@ func (i *image) Size() uint64 {
 // Regions implements scsi.Shared: an image may be several logical units.
 func (i *image) Regions() *scsi.Regions { return &i.regions }
 
-// BlockSize implements scsi.Device.
 func (i *image) BlockSize() uint32 { return i.block }
 
 // moved returns the error of a device, or that it is not here any more. One that was given
@@ -382,7 +380,6 @@ func (i *image) copy(ctx context.Context, op byte, p []byte, off uint64, sync bo
 	return nil
 }
 
-// Zero implements scsi.Device.
 func (i *image) Zero(ctx context.Context, off, n uint64) error {
 	o := i.own.Load()
 	if o == nil {
@@ -391,7 +388,6 @@ func (i *image) Zero(ctx context.Context, off, n uint64) error {
 	return i.moved(o, (*o).Zero(ctx, off, n))
 }
 
-// ZeroSync implements scsi.Device.
 func (i *image) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
 	o := i.own.Load()
 	if o == nil {
@@ -400,7 +396,6 @@ func (i *image) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
 	return i.moved(o, (*o).ZeroSync(ctx, ranges...))
 }
 
-// Sync implements scsi.Device.
 func (i *image) Sync(ctx context.Context) error {
 	o := i.own.Load()
 	if o == nil {
@@ -409,7 +404,6 @@ func (i *image) Sync(ctx context.Context) error {
 	return i.moved(o, (*o).Sync(ctx))
 }
 
-// Data implements scsi.Device.
 func (i *image) Data(ctx context.Context, off, n uint64) ([][2]uint64, error) {
 	o := i.own.Load()
 	if o == nil {

@@ -40,13 +40,11 @@ func (k *keeper) read(ctx context.Context) (ashlar.Document, error) {
 	return docs[0], nil
 }
 
-// Load implements scsi.Keeper.
 func (k *keeper) Load(ctx context.Context) ([]byte, error) {
 	d, err := k.read(ctx)
 	return d.Value, err
 }
 
-// Update implements scsi.Keeper.
 func (k *keeper) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
 	for {
 		d, err := k.read(ctx)

@@ -29,7 +29,6 @@ type imageSession struct {
 
 var errRevoked = ashlar.E("login", ashlar.NotExist, "", errors.New("the image is no longer published to this initiator"))
 
-// start implements iscsi.Access.Open.
 func (x *imageSession) start(login context.Context, id scsi.NexusID) (*scsi.Nexus, error) {
 	s := x.s
 	s.published.add(x)

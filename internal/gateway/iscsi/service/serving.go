@@ -82,7 +82,6 @@ type inLife struct {
 	life uint64
 }
 
-// PutDocuments implements ashlar.DocumentStore.
 func (d inLife) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
 	return d.PutIn(ctx, d.life, docs...)
 }

@@ -110,28 +110,22 @@ type blocks struct {
 	size uint32
 }
 
-// BlockSize implements scsi.Device.
 func (b blocks) BlockSize() uint32 { return b.size }
 
-// Regions implements scsi.Shared.
 func (b blocks) Regions() *scsi.Regions { return scsi.RegionsOf(b.Device) }
 
-// Size implements scsi.Device.
 func (b blocks) Size() uint64 { return b.Device.Size() / uint64(b.size) * uint64(b.size) }
 
 // through is a device whose writes are durable when they are answered, whatever
 // initiators choose in the caching mode page.
 type through struct{ scsi.Device }
 
-// Regions implements scsi.Shared.
 func (d through) Regions() *scsi.Regions { return scsi.RegionsOf(d.Device) }
 
-// WriteAt implements scsi.Device.
 func (d through) WriteAt(ctx context.Context, p []byte, off uint64, _ bool) error {
 	return d.Device.WriteAt(ctx, p, off, true)
 }
 
-// Zero implements scsi.Device.
 func (d through) Zero(ctx context.Context, off, n uint64) error {
 	return d.ZeroSync(ctx, [2]uint64{off, off + n})
 }

@@ -22,7 +22,6 @@ type asker struct {
 	m *wire.Forward
 }
 
-// Waits implements scsi.Waiter.
 func (a asker) Waits(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, waitsMax)
 	defer cancel()

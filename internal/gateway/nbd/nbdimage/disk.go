@@ -94,24 +94,18 @@ func (d *Disk) Close() {
 	d.release(d.current.Load())
 }
 
-// Size implements nbd.Device.
 func (d *Disk) Size() uint64 { return d.current.Load().Size() }
 
-// BlockSize implements nbd.Device.
 func (d *Disk) BlockSize() uint32 { return d.current.Load().BlockSize() }
 
-// Throttle implements nbd.Device.
 func (d *Disk) Throttle(n int) time.Duration { return d.current.Load().Throttle(n) }
 
-// LimitsChanged implements nbd.Device.
 func (d *Disk) LimitsChanged() <-chan struct{} { return d.current.Load().LimitsChanged() }
 
-// ReadAt implements nbd.Device.
 func (d *Disk) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	return d.use(ctx, reader, func(i *client.Image) error { return i.ReadAt(ctx, p, off) })
 }
 
-// Data implements nbd.Device.
 func (d *Disk) Data(ctx context.Context, off, n uint64) (runs [][2]uint64, err error) {
 	err = d.use(ctx, reader, func(i *client.Image) (err error) {
 		runs, err = i.Data(ctx, off, n)
@@ -120,22 +114,18 @@ func (d *Disk) Data(ctx context.Context, off, n uint64) (runs [][2]uint64, err e
 	return runs, err
 }
 
-// WriteAt implements nbd.Device.
 func (d *Disk) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error {
 	return d.use(ctx, owner, func(i *client.Image) error { return i.WriteAt(ctx, p, off, sync) })
 }
 
-// Zero implements nbd.Device.
 func (d *Disk) Zero(ctx context.Context, off, n uint64) error {
 	return d.use(ctx, owner, func(i *client.Image) error { return i.Zero(ctx, off, n) })
 }
 
-// ZeroSync implements nbd.Device.
 func (d *Disk) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
 	return d.use(ctx, owner, func(i *client.Image) error { return i.ZeroSync(ctx, ranges...) })
 }
 
-// Sync implements nbd.Device.
 func (d *Disk) Sync(ctx context.Context) error {
 	return d.use(ctx, reader, func(i *client.Image) error {
 		if d.access != owner { // the client has never written

@@ -48,7 +48,6 @@ func Export(ctx context.Context, c *client.Client, name string, o Options) (nbd.
 	return nbd.Export{Name: name, ReadOnly: i.ReadOnly, Open: i.open}, opened.Close(ctx)
 }
 
-// open implements nbd.Export.Open.
 func (i *source) open(ctx context.Context, resume bool) (nbd.Device, func(), error) {
 	if i.fenced != nil {
 		return nil, nil, i.fenced

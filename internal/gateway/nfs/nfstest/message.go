@@ -91,7 +91,6 @@ const (
 // ErrLost says that the server does not have an open file or its locks any more.
 var ErrLost = errors.New("the NFS server has lost state")
 
-// Error implements error.
 func (s Status) Error() string {
 	if s.Is(ErrLost) {
 		return fmt.Sprintf("%v: status %d", ErrLost, uint32(s))

@@ -26,7 +26,6 @@ var ErrRefused = errors.New("the remote server rejected the ONC RPC call or its 
 // StatusError is a status other than Success.
 type StatusError struct{ Status Status }
 
-// Error implements error.
 func (e StatusError) Error() string {
 	return fmt.Sprintf("the RPC call failed with status %d", e.Status)
 }

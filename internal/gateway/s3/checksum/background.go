@@ -24,7 +24,6 @@ type background struct {
 	pending []chan struct{} // closed when a block is hashed, the oldest first
 }
 
-// Write implements hash.Hash.
 func (b *background) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		if b.block == nil {
@@ -59,7 +58,6 @@ func (b *background) submit() {
 	}
 }
 
-// Sum implements hash.Hash.
 func (b *background) Sum(in []byte) []byte {
 	b.submit()
 	<-b.pending[len(b.pending)-1]

@@ -94,7 +94,6 @@ func NewReader(body io.Reader, size int64, want Request, trailer func(name strin
 	return r
 }
 
-// Read implements io.Reader.
 func (r *Reader) Read(p []byte) (int, error) {
 	if r.err != nil || len(p) == 0 {
 		return 0, r.err

@@ -90,7 +90,6 @@ func NewBody(r *http.Request, s *Signature) (*Body, error) {
 	return b, nil
 }
 
-// Read implements io.Reader.
 func (b *Body) Read(p []byte) (int, error) {
 	if b.err != nil || len(p) == 0 {
 		return 0, b.err

@@ -28,7 +28,6 @@ type record struct {
 
 type chunkCount struct{ index, blocks uint32 }
 
-// Fields implements key.Record.
 func (r *record) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Bool(c, &r.isLayer)

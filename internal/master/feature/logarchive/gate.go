@@ -36,7 +36,6 @@ func (a *Archiver) ForCleanup() leader.Leader { return gate{a.l, a, true} }
 
 var errCleanupHeld = ashlar.E("free space", ashlar.NotReady, "", errors.New("cleanup is held after a metadata restore"))
 
-// Call implements leader.Leader.
 func (g gate) Call(ctx context.Context, addr string, request, reply wire.Message) error {
 	if g.cleanup {
 		if held, err := leader.Exists(g, key.CleanupHold()); held || err != nil {

@@ -18,7 +18,6 @@ type record struct {
 	Disks  []wire.UUID // in the order of preference
 }
 
-// Fields implements key.Record.
 func (r *record) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &r.Backup)

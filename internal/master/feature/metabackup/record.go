@@ -51,7 +51,6 @@ type record struct {
 	Trust     uint64 // version of the list of revoked keys at that time
 }
 
-// Fields implements key.Record.
 func (r *record) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.I64(c, &r.Interval)

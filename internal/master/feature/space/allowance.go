@@ -57,7 +57,6 @@ func (a *allowances) grant(to recipient, reserve uint64, now clock.Time) uint64 
 	return n
 }
 
-// Allow implements meta.Space.
 func (f *Tracker) Allow(pool uint32, to ashlar.SessionID) (uint64, time.Duration) {
 	t, now := f.table.Load(), f.term.Clock.Now()
 	if t == nil || now.Sub(f.term.Began) < AllowanceTime {

@@ -86,10 +86,8 @@ func (f *Tracker) Space(pool uint32) (total, free uint64) {
 	return c.Total, max(c.Free, min(c.Total, c.Free+f.reclaimable(pool)))
 }
 
-// FreeInodes implements meta.Space.
 func (f *Tracker) FreeInodes(pool uint32) uint64 { return f.Capacity(pool).FreeInodes }
 
-// Choose implements meta.Placer.
 func (f *Tracker) Choose(pool uint32, n int, seed uint64) ([]ashlar.PGID, error) {
 	t := f.table.Load()
 	if t == nil {
@@ -98,7 +96,6 @@ func (f *Tracker) Choose(pool uint32, n int, seed uint64) ([]ashlar.PGID, error)
 	return t.Choose(pool, n, seed)
 }
 
-// SegmentEnd implements namespace.Spreader.
 func (f *Tracker) SegmentEnd(pool uint32, l *ashlar.Layout, size uint64) uint32 {
 	t := f.table.Load()
 	if t == nil {
@@ -107,7 +104,6 @@ func (f *Tracker) SegmentEnd(pool uint32, l *ashlar.Layout, size uint64) uint32 
 	return t.SegmentEnd(pool, l, size)
 }
 
-// Extend implements namespace.Spreader.
 func (f *Tracker) Extend(pool uint32, l *ashlar.Layout, policy ashlar.Policy, size, seed uint64) error {
 	t := f.table.Load()
 	if t == nil {

@@ -62,17 +62,14 @@ func (l *Leader) Do(request wire.Message) (reply wire.Message) {
 	return reply
 }
 
-// Term implements leader.Leader.
 func (l *Leader) Term() *leader.Term { return &l.term }
 
-// Read implements leader.Leader.
 func (l *Leader) Read(f func(meta.Tx) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return f(&l.store)
 }
 
-// Change implements leader.Leader.
 func (l *Leader) Change(_ context.Context, f leader.Transaction) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,24 +81,20 @@ func (l *Leader) Change(_ context.Context, f leader.Transaction) error {
 	return err
 }
 
-// ChangeCached implements leader.Leader.
 func (l *Leader) ChangeCached(ctx context.Context, f leader.Transaction) error {
 	return l.Change(ctx, f)
 }
 
-// Placement implements leader.Leader.
 func (l *Leader) Placement() (*placement.View, error) { return leader.Query(l, placement.Load) }
 
 // Facts implements leader.Leader. No chunkserver has reported.
 func (l *Leader) Facts(*placement.View) *placement.Facts { return &placement.Facts{} }
 
-// Wait implements leader.Leader.
 func (l *Leader) Wait(ctx context.Context, ch <-chan struct{}, d time.Duration) error {
 	clock.SleepOr(ctx, l.term.Clock, d, ch)
 	return ctx.Err()
 }
 
-// Go implements leader.Leader.
 func (l *Leader) Go(f func()) bool {
 	l.wg.Go(f)
 	return true

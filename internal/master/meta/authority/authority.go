@@ -24,7 +24,6 @@ type State struct {
 	Keys        uint32 // how many there are, revoked ones too
 }
 
-// Fields implements key.Record.
 func (s *State) Fields(c *wire.Codec) {
 	rotated := key.Extended(c, s.Phase != wire.RotationNone || len(s.Bridges) > 0)
 	s.Trust.Fields(c)
@@ -39,7 +38,6 @@ func (s *State) Fields(c *wire.Codec) {
 // record is that of a key.
 type record struct{ wire.Key }
 
-// Fields implements key.Record.
 func (r *record) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	r.Key.Fields(c)

@@ -11,7 +11,6 @@ import (
 
 type detailsRecord struct{ wire.KeyDetails }
 
-// Fields implements key.Record.
 func (r *detailsRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	r.KeyDetails.Fields(c)

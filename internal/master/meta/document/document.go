@@ -40,7 +40,6 @@ type all struct {
 	Guarded bool
 }
 
-// Fields implements key.Record.
 func (r *all) Fields(c *wire.Codec) {
 	r.Guarded = key.Extended(c, r.Guarded)
 	wire.U64(c, &r.Revision)

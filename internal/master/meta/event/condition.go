@@ -9,7 +9,6 @@ import (
 // neither says it again nor forgets to say that it is over. None is kept for "".
 type condition struct{ Text string }
 
-// Fields implements key.Record.
 func (r *condition) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Text(c, &r.Text, wire.EventTextMax)

@@ -57,7 +57,6 @@ type head struct {
 	Hour uint32 // its age
 }
 
-// Fields implements key.Record.
 func (h *head) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &h.Last)
@@ -72,7 +71,6 @@ type record struct {
 	wire.Event
 }
 
-// Fields implements key.Record.
 func (r *record) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &r.Source)
@@ -87,7 +85,6 @@ type usage struct {
 	Removed uint64 // it has none up to this number
 }
 
-// Fields implements key.Record.
 func (u *usage) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &u.Bytes)

@@ -16,7 +16,6 @@ type Buffer struct {
 // NewBuffer returns an empty Buffer over tx.
 func NewBuffer(tx Tx) *Buffer { return &Buffer{tx: tx} }
 
-// Get implements Tx.
 func (b *Buffer) Get(k []byte) ([]byte, bool) {
 	if v, ok := b.writes.Get(unsafe.String(unsafe.SliceData(k), len(k))); ok { // only compared during the call
 		return v, v != nil
@@ -24,7 +23,6 @@ func (b *Buffer) Get(k []byte) ([]byte, bool) {
 	return b.tx.Get(k)
 }
 
-// Set implements Tx.
 func (b *Buffer) Set(k, v []byte) {
 	if v == nil {
 		v = []byte{}
@@ -32,10 +30,8 @@ func (b *Buffer) Set(k, v []byte) {
 	b.writes.Set(string(k), v)
 }
 
-// Delete implements Tx.
 func (b *Buffer) Delete(k []byte) { b.writes.Set(string(k), nil) }
 
-// Scan implements Tx.
 func (b *Buffer) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 	own := b.writes.Iter()
 	pending, more := own.Seek(string(lo)), true

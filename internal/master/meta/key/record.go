@@ -84,7 +84,6 @@ func Store(tx Tx, k []byte, r Record) { tx.Set(k, Encode(r)) }
 // Number is the record of a counter or of an index that leads to an id.
 type Number uint64
 
-// Fields implements Record.
 func (n *Number) Fields(c *wire.Codec) {
 	Version(c, 1)
 	wire.U64(c, n)
@@ -93,7 +92,6 @@ func (n *Number) Fields(c *wire.Codec) {
 // Mark is the record of an index entry that says all in its key.
 type Mark struct{}
 
-// Fields implements Record.
 func (*Mark) Fields(c *wire.Codec) { Version(c, 1) }
 
 // DocumentRecord is the record of a document. Package document writes it, and package namespace
@@ -103,7 +101,6 @@ type DocumentRecord struct {
 	Value   []byte
 }
 
-// Fields implements Record.
 func (r *DocumentRecord) Fields(c *wire.Codec) {
 	Version(c, 1)
 	wire.U64(c, &r.Version)

@@ -6,7 +6,6 @@ import "github.com/ashlarfs/ashlar/internal/wire"
 // leader of an earlier release does not know the kind, so its term ends the run.
 type TermSpan struct{ First, Last uint64 }
 
-// Fields implements Record.
 func (s *TermSpan) Fields(c *wire.Codec) {
 	Version(c, 1)
 	wire.U64(c, &s.First)

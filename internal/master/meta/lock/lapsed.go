@@ -14,7 +14,6 @@ import (
 // done. The caller removes the tenant and evaluates the request again.
 type LapsedHolder struct{ wire.Turn }
 
-// Error implements error.
 func (e *LapsedHolder) Error() string {
 	return fmt.Sprintf("the lock is held by NFS client %d, whose lease has expired", uint64(e.ID))
 }

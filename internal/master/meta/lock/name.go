@@ -68,7 +68,6 @@ type resource struct {
 	Namers []namer
 }
 
-// Fields implements key.Record.
 func (r *resource) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Bool(c, &r.Valid)

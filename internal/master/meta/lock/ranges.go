@@ -10,7 +10,6 @@ type ranges struct {
 	List wire.LockRanges
 }
 
-// Fields implements key.Record.
 func (r *ranges) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.CodeLockRanges(c, &r.List)

@@ -25,7 +25,6 @@ type expired struct {
 	Until   int64  // operation time at which the record may be deleted
 }
 
-// Fields implements key.Record.
 func (e *expired) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &e.Session)

@@ -29,7 +29,6 @@ func (m *Mem) check() {
 	}
 }
 
-// Get implements key.Tx.
 func (m *Mem) Get(k []byte) ([]byte, bool) {
 	m.check()
 	s := string(k)
@@ -39,7 +38,6 @@ func (m *Mem) Get(k []byte) ([]byte, bool) {
 	return m.state.Get(s)
 }
 
-// Set implements key.Tx.
 func (m *Mem) Set(k, v []byte) {
 	m.check()
 	if v == nil {
@@ -48,13 +46,11 @@ func (m *Mem) Set(k, v []byte) {
 	m.batch.Set(string(k), v)
 }
 
-// Delete implements key.Tx.
 func (m *Mem) Delete(k []byte) {
 	m.check()
 	m.batch.Set(string(k), nil)
 }
 
-// Scan implements key.Tx.
 func (m *Mem) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 	m.check()
 	m.scanning = true
@@ -162,7 +158,6 @@ type Free struct{ Total, Left uint64 }
 // Space returns it.
 func (f Free) Space(uint32) (total, free uint64) { return f.Total, f.Left }
 
-// FreeInodes implements meta.Space.
 func (Free) FreeInodes(uint32) uint64 { return ^uint64(0) }
 
 // Allow allows all that is left.

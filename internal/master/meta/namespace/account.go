@@ -19,7 +19,6 @@ type Quota struct {
 	Recounts uint64
 }
 
-// Fields implements key.Record.
 func (q *Quota) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &q.Inodes)

@@ -24,7 +24,6 @@ type mergeHistory struct {
 	Layers []ashlar.LayerID // in ascending order
 }
 
-// Fields implements key.Record.
 func (h *mergeHistory) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &h.Inode)

@@ -26,7 +26,6 @@ type summarizedDirectory struct {
 	Since uint64 // the term in which the last backfill began
 }
 
-// Fields implements key.Record.
 func (d *summarizedDirectory) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &d.Since)
@@ -35,7 +34,6 @@ func (d *summarizedDirectory) Fields(c *wire.Codec) {
 // backfill is the record of a summarized directory whose summaries are complete only below a name.
 type backfill struct{ Next string }
 
-// Fields implements key.Record.
 func (b *backfill) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Text(c, &b.Next, ashlar.NameMax+1)

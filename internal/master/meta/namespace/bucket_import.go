@@ -20,7 +20,6 @@ type savedObject struct {
 	Lock     wire.ObjectLock
 }
 
-// Fields implements key.Record.
 func (s *savedObject) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	s.Record.Fields(c)

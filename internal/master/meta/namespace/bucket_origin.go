@@ -25,7 +25,6 @@ const (
 // origin lists the directories on the path of a key, without the root of the bucket.
 type origin []permissions
 
-// Fields implements key.Record.
 func (o *origin) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.List(c, (*[]permissions)(o), wire.KeyMax, codePermissions)

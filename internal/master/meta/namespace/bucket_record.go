@@ -29,7 +29,6 @@ type objectRecord struct {
 	Info     wire.ObjectInfo
 }
 
-// Fields implements key.Record.
 func (r *objectRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &r.Inode)

@@ -38,7 +38,6 @@ type restrictions []restriction
 // ownerOnly admits no user.
 var ownerOnly = restrictions{{}}
 
-// Fields implements key.Record.
 func (r *restrictions) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.List(c, (*[]restriction)(r), restrictionsBytes, func(c *wire.Codec, e *restriction) {
@@ -55,7 +54,6 @@ type history struct {
 	Position uint64 // of the newest old version that precedes the file
 }
 
-// Fields implements key.Record.
 func (h *history) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &h.File)

@@ -22,7 +22,6 @@ type bucketCopy struct {
 	Number ashlar.Inode // see wire.SavedBucket
 }
 
-// Fields implements key.Record.
 func (b *bucketCopy) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	b.Bucket.Fields(c)

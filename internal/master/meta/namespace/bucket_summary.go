@@ -56,7 +56,6 @@ func (s *summary) object(name string) wire.BucketObject {
 	return wire.BucketObject{Key: name, Size: s.Size, Modified: s.Modified, Info: s.Info, Inode: s.Inode}
 }
 
-// Fields implements key.Record.
 func (s *summary) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &s.Bucket)

@@ -35,7 +35,6 @@ type upload struct {
 	Lock        wire.ObjectLock
 }
 
-// Fields implements key.Record.
 func (u *upload) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.I64(c, &u.Began)
@@ -58,7 +57,6 @@ type part struct {
 	Part    wire.Part // its Number is 0 until a part is committed
 }
 
-// Fields implements key.Record.
 func (p *part) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &p.Claimed)

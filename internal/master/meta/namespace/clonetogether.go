@@ -16,7 +16,6 @@ import (
 // and the client's retry begins again.
 type NeedFreezes struct{ List []*NeedCut }
 
-// Error implements error.
 func (*NeedFreezes) Error() string { return "the images must first be frozen" }
 
 // Unwrap makes a NeedFreezes that reaches a client a refusal to be retried.

@@ -39,7 +39,6 @@ type NeedCut struct {
 	Op *wire.Operation
 }
 
-// Error implements error.
 func (n *NeedCut) Error() string {
 	if n.Freeze {
 		return fmt.Sprintf("layer %d must first be frozen at generation %d", n.Layer, n.Gen)

@@ -24,7 +24,6 @@ type deletedPage struct {
 	bits   [layersPerPage / 8]byte
 }
 
-// Fields implements key.Record.
 func (p *deletedPage) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &p.number)

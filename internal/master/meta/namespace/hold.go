@@ -29,7 +29,6 @@ type hold struct {
 	Deadline int64
 }
 
-// Fields implements key.Record.
 func (h *hold) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U32(c, &h.Entries)

@@ -18,7 +18,6 @@ type Layer struct {
 	Inode    ashlar.Inode  // whose head it is, 0 of a frozen one
 }
 
-// Fields implements key.Record.
 func (l *Layer) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &l.Parent)

@@ -19,7 +19,6 @@ type OwnerTable struct {
 	Uncounted uint64
 }
 
-// Fields implements key.Record.
 func (t *OwnerTable) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U32(c, &t.Volume)
@@ -45,7 +44,6 @@ type OwnerUsage struct {
 	InodesLimit, BytesLimit uint64 // 0 means unlimited
 }
 
-// Fields implements key.Record.
 func (u *OwnerUsage) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &u.Inodes)

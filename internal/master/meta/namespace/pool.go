@@ -36,7 +36,6 @@ type volumePools struct {
 	List     []UsedPool // includes the volume's own pool
 }
 
-// Fields implements key.Record.
 func (r *volumePools) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &r.Revision)

@@ -30,7 +30,6 @@ type Inode struct {
 	stored uint64 // the content version in the store
 }
 
-// Fields implements key.Record.
 func (i *Inode) Fields(c *wire.Codec) {
 	v := key.VersionSince(c, 1, 2) // 1 had no flags
 	a := &i.Attr
@@ -80,7 +79,6 @@ type Dentry struct {
 	Cookie uint64
 }
 
-// Fields implements key.Record.
 func (d *Dentry) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &d.Inode)
@@ -95,7 +93,6 @@ type Listed struct {
 	Name  string
 }
 
-// Fields implements key.Record.
 func (l *Listed) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &l.Inode)
@@ -108,7 +105,6 @@ type Xattr struct {
 	Value []byte
 }
 
-// Fields implements key.Record.
 func (x *Xattr) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Blob(c, &x.Value, ashlar.XattrValueMax)
@@ -124,7 +120,6 @@ type Volume struct {
 	Created  int64
 }
 
-// Fields implements key.Record.
 func (v *Volume) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Text(c, &v.Name, ashlar.NameMax)
@@ -146,7 +141,6 @@ type Usage struct {
 	OwnerTable uint32
 }
 
-// Fields implements key.Record.
 func (u *Usage) Fields(c *wire.Codec) {
 	v := uint8(2) // older releases can read it
 	if c.Reading() || u.OwnerTable != 0 {
@@ -173,7 +167,6 @@ type Deletion struct {
 	Groups []ashlar.PGID
 }
 
-// Fields implements key.Record.
 func (d *Deletion) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U32s(c, &d.Groups, groupsMax)
@@ -196,7 +189,6 @@ type cutRecord struct {
 // cutOpMax bounds the operation in a cutRecord, in bytes.
 const cutOpMax = 64 << 10
 
-// Fields implements key.Record.
 func (r *cutRecord) Fields(c *wire.Codec) {
 	v := uint8(3)
 	if c.Reading() || r.KeepsVersion {

@@ -16,7 +16,6 @@ type recount struct {
 	Cookie  uint64
 }
 
-// Fields implements key.Record.
 func (r *recount) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U32(c, &r.Project)

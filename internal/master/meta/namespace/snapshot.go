@@ -43,7 +43,6 @@ type Snapshot struct {
 	Volume ashlar.VolumeID // from the key
 }
 
-// Fields implements key.Record.
 func (s *Snapshot) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	s.VolumeSnapshot.Fields(c)
@@ -75,7 +74,6 @@ type snapshotState struct {
 	Entries, Subdirs uint32
 }
 
-// Fields implements key.Record.
 func (s *snapshotState) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &s.Epoch)

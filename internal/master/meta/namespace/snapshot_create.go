@@ -29,7 +29,6 @@ type NeedSnapshot struct {
 	Now, Uptime int64
 }
 
-// Error implements error.
 func (*NeedSnapshot) Error() string { return "the snapshot has not been taken yet" }
 
 // Unwrap makes a NeedSnapshot that reaches a client a refusal to be retried.

@@ -49,7 +49,6 @@ type uptimeRecord struct {
 	uptime  int64
 }
 
-// Fields implements key.Record.
 func (r *uptimeRecord) Fields(c *wire.Codec) {
 	version := uint8(1)
 	if r.guarded {

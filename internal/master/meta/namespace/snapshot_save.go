@@ -23,7 +23,6 @@ type saved struct {
 // savedValueMax bounds saved.Value. The largest values are extended attributes.
 const savedValueMax = ashlar.XattrValueMax + 64
 
-// Fields implements key.Record.
 func (s *saved) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	if wire.Bool(c, &s.Present); !s.Present {

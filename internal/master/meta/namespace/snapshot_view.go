@@ -276,7 +276,6 @@ type snapshotReader struct {
 // WithSnapshots returns a Tx that can also read the keys of snapshots. It reports damaged records to fail.
 func WithSnapshots(tx key.Tx, fail func(error)) key.Tx { return snapshotReader{tx, fail} }
 
-// Get implements key.Tx.
 func (r snapshotReader) Get(k []byte) ([]byte, bool) {
 	if !key.InSnapshot(k) {
 		return r.Tx.Get(k)
@@ -288,7 +287,6 @@ func (r snapshotReader) Get(k []byte) ([]byte, bool) {
 	return value, ok
 }
 
-// Scan implements key.Tx.
 func (r snapshotReader) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 	if !key.InSnapshot(lo) {
 		r.Tx.Scan(lo, hi, fn)

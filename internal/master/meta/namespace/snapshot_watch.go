@@ -16,7 +16,6 @@ type volumeWatch struct {
 	Changed bool // by another client
 }
 
-// Fields implements key.Record.
 func (w *volumeWatch) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Text(c, &w.Owner, ashlar.NameMax)

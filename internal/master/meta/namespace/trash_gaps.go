@@ -39,7 +39,6 @@ type trashGaps struct {
 	changed bool
 }
 
-// Fields implements key.Record.
 func (r *trashGaps) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.List(c, &r.list, wire.TrashGapsMax, func(c *wire.Codec, g *trashGap) {

@@ -16,7 +16,6 @@ type Trash struct {
 	Bytes       uint64 // sum of the sizes of the trashed files
 }
 
-// Fields implements key.Record.
 func (t *Trash) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.I64(c, &t.Retention)
@@ -98,7 +97,6 @@ type trashMark struct {
 	Writable bool
 }
 
-// Fields implements key.Record.
 func (m *trashMark) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &m.Entry)
@@ -112,7 +110,6 @@ type deletedVolume struct {
 	Volume
 }
 
-// Fields implements key.Record.
 func (d *deletedVolume) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	d.fields(c)

@@ -17,7 +17,6 @@ type devices struct {
 	shared []wire.SharedDisk
 }
 
-// Fields implements key.Record.
 func (d *devices) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U32(c, &d.node)

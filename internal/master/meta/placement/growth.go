@@ -46,7 +46,6 @@ type sample struct {
 	consumed int64 // bytes
 }
 
-// Fields implements key.Record.
 func (g *Growth) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U32(c, &g.Pool)

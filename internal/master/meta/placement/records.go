@@ -42,7 +42,6 @@ type Pool struct {
 	Choice Choice // a record of its own
 }
 
-// Fields implements key.Record.
 func (p *Pool) Fields(c *wire.Codec) {
 	v := key.VersionSince(c, recordV1, poolV2)
 	wire.U32(c, &p.ID)
@@ -79,7 +78,6 @@ type Node struct {
 	Fenced      uint64 // it has acknowledged every fence up to this revision (I-7)
 }
 
-// Fields implements key.Record.
 func (n *Node) Fields(c *wire.Codec) {
 	v := key.VersionSince(c, recordV1, nodeV2)
 	wire.U32(c, &n.ID)
@@ -136,7 +134,6 @@ func (d *Disk) older(in *wire.DiskInfo) bool {
 // Stalled tells that the disk is lost for as long as it does not answer.
 func (d *Disk) Stalled() bool { return strings.HasPrefix(d.Failed, wire.StalledPrefix) }
 
-// Fields implements key.Record.
 func (d *Disk) Fields(c *wire.Codec) {
 	v := key.VersionSince(c, recordV1, diskV3)
 	wire.U32(c, &d.ID)
@@ -189,7 +186,6 @@ type Seat struct {
 	Leave    bool  // to be dropped once enough others are in-sync
 }
 
-// Fields implements key.Record.
 func (g *Group) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U32(c, &g.ID)

@@ -20,7 +20,6 @@ type Choice struct {
 	Confirmed bool
 }
 
-// Fields implements key.Record.
 func (ch *Choice) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.Bool(c, &ch.AutoReplicas)

@@ -17,7 +17,6 @@ type Tombstone struct {
 	Lost bool
 }
 
-// Fields implements key.Record.
 func (t *Tombstone) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.Fixed(c, t.UUID[:])

@@ -14,7 +14,6 @@ import (
 // Replacement is the record of a draining disk that the leader removes when it is empty.
 type Replacement struct{ Old, New ashlar.DiskID }
 
-// Fields implements key.Record.
 func (r *Replacement) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U32(c, &r.Old)

@@ -20,7 +20,6 @@ type Restore struct {
 	Report []byte      // an ashlar.MetadataRestore as JSON
 }
 
-// Fields implements key.Record.
 func (r *Restore) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &r.Term)

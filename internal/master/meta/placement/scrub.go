@@ -31,7 +31,6 @@ type ScrubSettings struct {
 	Changed   int64 // when Every was last changed
 }
 
-// Fields implements key.Record.
 func (s *ScrubSettings) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.I64(c, &s.Every)
@@ -94,7 +93,6 @@ type missedScrub struct {
 // fewer. No disk has the number 0, so older releases ignore the entry.
 var surplusReplicas = missedScrub{}
 
-// Fields implements key.Record.
 func (s *groupScrub) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U32(c, &s.Group)

@@ -24,7 +24,6 @@ type Tier struct {
 	Removing bool   // the data returns to the replicas
 }
 
-// Fields implements key.Record.
 func (t *Tier) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U32(c, &t.Pool)
@@ -68,7 +67,6 @@ type Holder struct {
 // IsMember reports whether the holder is complete or filling.
 func (h Holder) IsMember() bool { return h.Role == wire.HolderComplete || h.Role == wire.HolderFilling }
 
-// Fields implements key.Record.
 func (s *ShardSet) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U64(c, &s.ID)

@@ -33,7 +33,6 @@ type upToDate struct {
 	Disks []ashlar.DiskID
 }
 
-// Fields implements key.Record.
 func (u *upToDate) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U32(c, &u.Group)
@@ -47,7 +46,6 @@ type tracking struct {
 	Incarnations []ashlar.Incarnation
 }
 
-// Fields implements key.Record.
 func (t *tracking) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U64s(c, &t.Incarnations, 2)

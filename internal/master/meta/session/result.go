@@ -21,7 +21,6 @@ type result struct {
 	Reply wire.Message // a wire.ErrorMessage for an error
 }
 
-// Fields implements key.Record.
 func (r *result) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.Any(c, &r.Reply)

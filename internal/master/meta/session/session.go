@@ -66,7 +66,6 @@ type Session struct {
 // nameMax is the longest name of a session, in bytes.
 const nameMax = 4096
 
-// Fields implements key.Record.
 func (s *Session) Fields(c *wire.Codec) {
 	newest := uint8(3)
 	if !c.Reading() && s.Process == 0 { // so that masters of the release before read it
@@ -97,7 +96,6 @@ type fenceRecord struct {
 	Done    bool
 }
 
-// Fields implements key.Record.
 func (f *fenceRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &f.Session)
@@ -110,7 +108,6 @@ type end struct {
 	NotBefore int64
 }
 
-// Fields implements key.Record.
 func (e *end) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.I64(c, &e.NotBefore)

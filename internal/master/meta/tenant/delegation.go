@@ -17,7 +17,6 @@ const identityKey = 0
 // holders is the index of a file's delegations (T-5).
 type holders struct{ list []wire.Delegation }
 
-// Fields implements key.Record.
 func (h *holders) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.List(c, &h.list, HoldersMax, wire.CodeDelegation)

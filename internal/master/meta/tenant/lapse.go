@@ -17,7 +17,6 @@ import (
 // lapse is a wire.Lapse as it is stored.
 type lapse struct{ wire.Lapse }
 
-// Fields implements key.Record.
 func (l *lapse) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.CodeLapse(c, &l.Lapse)

@@ -11,7 +11,6 @@ import (
 // note is one as it is stored.
 type note struct{ wire.Note }
 
-// Fields implements key.Record.
 func (n *note) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.CodeNote(c, &n.Note)
@@ -39,7 +38,6 @@ type shares struct {
 	access, deny tally
 }
 
-// Fields implements key.Record.
 func (s *shares) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	for _, n := range []*int64{&s.opens, &s.access.read, &s.access.write, &s.deny.read, &s.deny.write} {

@@ -32,7 +32,6 @@ type Table struct {
 // record is a tenant as it is stored.
 type record struct{ wire.Tenant }
 
-// Fields implements key.Record.
 func (r *record) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	r.Tenant.Fields(c)

@@ -13,7 +13,6 @@ var Bubble clock.Clock = bubble{clock.Real}
 
 type bubble struct{ clock.Clock }
 
-// Now implements clock.Clock.
 func (bubble) Now() clock.Time { return clock.Time(time.Now().UnixNano()) }
 
 // AfterFunc implements clock.Clock. It needs no timer if f is already due. Go 1.26 runs such timers

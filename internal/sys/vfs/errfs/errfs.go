@@ -67,7 +67,6 @@ type Injector func(Op) error
 // of what is read or written, from there again.
 type FlipBit uint64
 
-// Error implements error.
 func (b FlipBit) Error() string { return fmt.Sprintf("flip bit %d", uint64(b)) }
 
 // flip flips the bit in p.

@@ -140,17 +140,14 @@ func (w *FS) file(open func() (vfs.File, error)) (out vfs.File, err error) {
 	return out, err
 }
 
-// Create implements vfs.FS.
 func (w *FS) Create(name string) (vfs.File, error) {
 	return w.file(func() (vfs.File, error) { return w.inner.Create(name) })
 }
 
-// Open implements vfs.FS.
 func (w *FS) Open(name string) (vfs.File, error) {
 	return w.file(func() (vfs.File, error) { return w.inner.Open(name) })
 }
 
-// OpenOrCreate implements vfs.FS.
 func (w *FS) OpenOrCreate(name string) (f vfs.File, created bool, err error) {
 	f, err = w.file(func() (f vfs.File, err error) {
 		f, created, err = w.inner.OpenOrCreate(name)
@@ -159,55 +156,44 @@ func (w *FS) OpenOrCreate(name string) (f vfs.File, created bool, err error) {
 	return f, created, err
 }
 
-// Remove implements vfs.FS.
 func (w *FS) Remove(name string) error { return w.do(func() error { return w.inner.Remove(name) }) }
 
-// RemoveAll implements vfs.FS.
 func (w *FS) RemoveAll(name string) error {
 	return w.do(func() error { return w.inner.RemoveAll(name) })
 }
 
-// Rename implements vfs.FS.
 func (w *FS) Rename(oldname, newname string) error {
 	return w.do(func() error { return w.inner.Rename(oldname, newname) })
 }
 
-// MkdirAll implements vfs.FS.
 func (w *FS) MkdirAll(name string) error { return w.do(func() error { return w.inner.MkdirAll(name) }) }
 
-// List implements vfs.FS.
 func (w *FS) List(name string) (names []string, err error) {
 	err = w.do(func() (err error) { names, err = w.inner.List(name); return err })
 	return names, err
 }
 
-// Stat implements vfs.FS.
 func (w *FS) Stat(name string) (info fs.FileInfo, err error) {
 	err = w.do(func() (err error) { info, err = w.inner.Stat(name); return err })
 	return info, err
 }
 
-// SyncDir implements vfs.FS.
 func (w *FS) SyncDir(name string) error { return w.sync(func() error { return w.inner.SyncDir(name) }) }
 
-// SetModTime implements vfs.FS.
 func (w *FS) SetModTime(name string, t time.Time) error {
 	return w.do(func() error { return w.inner.SetModTime(name, t) })
 }
 
-// Lock implements vfs.FS.
 func (w *FS) Lock(name string) (c io.Closer, err error) {
 	err = w.do(func() (err error) { c, err = w.inner.Lock(name); return err })
 	return c, err
 }
 
-// Region implements vfs.FS.
 func (w *FS) Region(name string, size int) (out vfs.Region, err error) {
 	err = w.do(func() (err error) { out, err = w.inner.Region(name, size); return err })
 	return out, err
 }
 
-// Life implements vfs.FS.
 func (w *FS) Life(name string) (life string, err error) {
 	err = w.do(func() (err error) { life, err = w.inner.Life(name); return err })
 	return life, err
@@ -217,7 +203,6 @@ func (w *FS) Life(name string) (life string, err error) {
 // SyncError.
 func (w *FS) SyncAll(name string) error { return w.do(func() error { return w.inner.SyncAll(name) }) }
 
-// Usage implements vfs.FS.
 func (w *FS) Usage(name string) (u vfs.Usage, err error) {
 	err = w.do(func() (err error) { u, err = w.inner.Usage(name); return err })
 	return u, err

@@ -253,10 +253,8 @@ func (cl *Client) faulty(op string) error {
 	return nil
 }
 
-// Session implements file.Meta.
 func (cl *Client) Session() ashlar.SessionID { return ashlar.SessionID(cl.shown.Load()) }
 
-// Cluster implements spool.Session.
 func (cl *Client) Cluster() (ashlar.ClusterID, ashlar.History) { return ashlar.ClusterID{1}, 1 }
 
 // WaitSession returns the session, and a channel that is closed when it is lost.
@@ -269,12 +267,10 @@ func (cl *Client) WaitSession(context.Context) (ashlar.SessionID, <-chan struct{
 // LeaseLeft is how long the session surely holds.
 func (cl *Client) LeaseLeft() time.Duration { return time.Minute }
 
-// Do implements file.Meta.
 func (cl *Client) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
 	return cl.do(ctx, nil, cred, body, reply)
 }
 
-// DoIn implements file.Meta.
 func (cl *Client) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	return cl.do(ctx, &in, cred, body, reply)
 }

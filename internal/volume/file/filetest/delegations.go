@@ -9,14 +9,12 @@ import (
 // state implements delegation.State.
 type state struct{ c *Cluster }
 
-// Read implements delegation.State.
 func (s state) Read(f func(meta.Tx) error) error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return f(&s.c.tx)
 }
 
-// Change implements delegation.State.
 func (s state) Change(_ context.Context, f func(meta.Tx, *meta.Env) (string, error)) error {
 	return s.Read(func(tx meta.Tx) error {
 		defer s.c.commit()

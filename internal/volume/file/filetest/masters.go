@@ -19,10 +19,8 @@ import (
 // tx is the state. Every operation is committed before the next begins.
 type tx struct{ metatest.Mem }
 
-// Rollback implements leasing.Tx.
 func (t *tx) Rollback() { t.Discard() }
 
-// Touched implements leasing.Tx.
 func (t *tx) Touched() (inos []ashlar.Inode) {
 	for _, w := range t.Batch() {
 		if ino, ok := key.InodeOf(w.Key); ok {
@@ -38,13 +36,10 @@ func (c *Cluster) tick() int64 {
 	return c.now
 }
 
-// Space implements meta.Space.
 func (c *Cluster) Space(uint32) (total, free uint64) { return 1 << 40, 1 << 39 }
 
-// FreeInodes implements meta.Space.
 func (c *Cluster) FreeInodes(uint32) uint64 { return ^uint64(0) }
 
-// Allow implements meta.Space.
 func (c *Cluster) Allow(uint32, ashlar.SessionID) (uint64, time.Duration) {
 	return c.Allowance, time.Second
 }

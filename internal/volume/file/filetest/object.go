@@ -72,7 +72,6 @@ func (cl *Client) fault(ctx context.Context, op string) error {
 	return ctx.Err()
 }
 
-// ReadAt implements file.Data.
 func (cl *Client) ReadAt(ctx context.Context, ref *file.Ref, p []byte, off uint64) error {
 	if err := cl.fault(ctx, "read"); err != nil {
 		return err
@@ -92,13 +91,11 @@ func (cl *Client) ReadAt(ctx context.Context, ref *file.Ref, p []byte, off uint6
 	return nil
 }
 
-// StartRead implements file.Data.
 func (cl *Client) StartRead(ref *file.Ref, p []byte, off uint64, then func(error)) bool {
 	go func() { then(cl.ReadAt(context.Background(), ref, p, off)) }()
 	return true
 }
 
-// WriteAt implements file.Data.
 func (cl *Client) WriteAt(ctx context.Context, ref *file.Ref, p []byte, off uint64, flags uint32) error {
 	if err := cl.fault(ctx, "write"); err != nil {
 		return err
@@ -134,10 +131,8 @@ func put(b, p []byte, off uint64) []byte {
 	return b
 }
 
-// SyncWritten implements file.Data.
 func (cl *Client) SyncWritten(ctx context.Context, ref *file.Ref) error { return cl.Sync(ctx, ref, 0) }
 
-// Sync implements file.Data.
 func (cl *Client) Sync(ctx context.Context, ref *file.Ref, _ uint64) error {
 	if err := cl.fault(ctx, "sync"); err != nil {
 		return err
@@ -157,7 +152,6 @@ func (cl *Client) Sync(ctx context.Context, ref *file.Ref, _ uint64) error {
 	return nil
 }
 
-// Zero implements file.Data.
 func (cl *Client) Zero(ctx context.Context, ref *file.Ref, off, n uint64) error {
 	return cl.WriteAt(ctx, ref, make([]byte, n), off, 0)
 }

@@ -15,12 +15,10 @@ type ordered struct {
 	t *Tree
 }
 
-// Do implements Meta.
 func (m *ordered) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
 	return m.after(ctx, body, reply, func() error { return m.Meta.Do(m.withVersion(ctx, body), cred, body, reply) })
 }
 
-// DoIn implements Meta.
 func (m *ordered) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	if c, ok := body.(*wire.Commit); ok {
 		e, err := m.t.commitWithJournal(ctx, in, c)

@@ -66,10 +66,8 @@ func (r *records) begin() {
 	r.seen, r.looked, r.inodes, r.names = r.seen[:0], r.looked[:0], r.inodes[:0], r.names[:0]
 }
 
-// Volume implements namespace.Known.
 func (r *records) Volume() *namespace.Volume { return &r.volume }
 
-// LoadInode implements namespace.Known.
 func (r *records) LoadInode(ino ashlar.Inode, i *namespace.Inode) error {
 	for k := range r.inodes {
 		if r.inodes[k].Attr.Inode == ino {
@@ -102,7 +100,6 @@ func (r *records) LoadInode(ino ashlar.Inode, i *namespace.Inode) error {
 	return nil
 }
 
-// StoreInode implements namespace.Known.
 func (r *records) StoreInode(i *namespace.Inode) {
 	for k := range r.inodes {
 		if r.inodes[k].Attr.Inode == i.Attr.Inode {
@@ -119,7 +116,6 @@ func (r *records) StoreInode(i *namespace.Inode) {
 	r.inodes = append(r.inodes, newInode{*i, was})
 }
 
-// LoadName implements namespace.Known.
 func (r *records) LoadName(dir ashlar.Inode, name string) (d namespace.Dentry, ok bool, err error) {
 	p := place{dir, name}
 	r.looked = append(r.looked, p)
@@ -142,12 +138,10 @@ func (r *records) LoadName(dir ashlar.Inode, name string) (d namespace.Dentry, o
 	return namespace.Dentry{Inode: n.ino, Type: y.attr.Type}, true, nil
 }
 
-// StoreName implements namespace.Known.
 func (r *records) StoreName(dir ashlar.Inode, name string, ino ashlar.Inode) {
 	r.names = append(r.names, newName{place{dir, name}, ino})
 }
 
-// LoadXattr implements namespace.Known.
 func (r *records) LoadXattr(ino ashlar.Inode, name string) (value []byte, ok bool, err error) {
 	x := r.leases.m[ino]
 	if x == nil || !x.knowsXattrs() {
@@ -157,7 +151,6 @@ func (r *records) LoadXattr(ino ashlar.Inode, name string) (value []byte, ok boo
 	return value, ok, nil
 }
 
-// StoreXattr implements namespace.Known.
 func (r *records) StoreXattr(ino ashlar.Inode, name string, value []byte, there bool) {
 	if x := r.leases.m[ino]; x != nil && !x.knowsXattrs() || len(value) > XattrMax {
 		r.unknown = true

@@ -79,7 +79,6 @@ type describingRecipient struct {
 	fileKey []byte
 }
 
-// WrapWithLabels implements age.RecipientWithLabels.
 func (r *describingRecipient) WrapWithLabels(fileKey []byte) (stanzas []*age.Stanza, labels []string, err error) {
 	if labeled, ok := r.Recipient.(age.RecipientWithLabels); ok {
 		stanzas, labels, err = labeled.WrapWithLabels(fileKey)
@@ -98,7 +97,6 @@ type infoReader struct {
 	found bool
 }
 
-// Unwrap implements age.Identity.
 func (r *infoReader) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	for _, s := range stanzas {
 		if s.Type == infoStanza {

@@ -30,7 +30,6 @@ type Store struct {
 	reader   io.Reader
 }
 
-// Write implements backupfile.Store.
 func (s *Store) Write(ctx context.Context, id string, off uint64, data []byte, last bool) (err error) {
 	if off == 0 {
 		s.upload = &backupfile.Upload{Send: func(off uint64, data []byte, last bool) error { return s.Store.Write(ctx, id, off, data, last) }}

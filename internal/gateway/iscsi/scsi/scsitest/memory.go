@@ -43,10 +43,8 @@ func (m *Memory) Resize(size uint64) {
 	m.size.Store(size)
 }
 
-// Size implements scsi.Device.
 func (m *Memory) Size() uint64 { return m.size.Load() }
 
-// BlockSize implements scsi.Device.
 func (m *Memory) BlockSize() uint32 { return m.block }
 
 func (m *Memory) before(ctx context.Context, op string) error {
@@ -56,7 +54,6 @@ func (m *Memory) before(ctx context.Context, op string) error {
 	return m.Before(ctx, op)
 }
 
-// ReadAt implements scsi.Device.
 func (m *Memory) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	if err := m.before(ctx, "read"); err != nil {
 		return err
@@ -67,7 +64,6 @@ func (m *Memory) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	return nil
 }
 
-// WriteAt implements scsi.Device.
 func (m *Memory) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error {
 	if err := m.before(ctx, "write"); err != nil {
 		return err
@@ -98,7 +94,6 @@ func (m *Memory) Zero(ctx context.Context, off, n uint64) error {
 	return nil
 }
 
-// ZeroSync implements scsi.Device.
 func (m *Memory) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
 	for _, r := range ranges {
 		if err := m.Zero(ctx, r[0], r[1]-r[0]); err != nil {
@@ -109,13 +104,11 @@ func (m *Memory) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
 	return nil
 }
 
-// Sync implements scsi.Device.
 func (m *Memory) Sync(ctx context.Context) error {
 	m.Syncs.Add(1)
 	return m.before(ctx, "sync")
 }
 
-// Data implements scsi.Device.
 func (m *Memory) Data(_ context.Context, off, n uint64) ([][2]uint64, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

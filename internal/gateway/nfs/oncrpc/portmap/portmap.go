@@ -155,7 +155,6 @@ func find(all []binding, want binding, exact bool) binding {
 	return binding{}
 }
 
-// Serve implements oncrpc.Handler.
 func (m Map) Serve(_ context.Context, c *oncrpc.Call, r *xdr.Reader, w *xdr.Writer) oncrpc.Status {
 	if st := Match(own, c, w); st != oncrpc.Success {
 		return st

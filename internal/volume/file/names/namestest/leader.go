@@ -41,7 +41,6 @@ func (g *Leader) Asked(mode ashlar.LeaseMode) bool {
 	return slices.Contains(g.asked, mode)
 }
 
-// Do implements names.Meta.
 func (g *Leader) Do(_ context.Context, _ ashlar.Cred, body, reply wire.Message) error {
 	g.mu.Lock()
 	gate := g.gate
@@ -56,10 +55,8 @@ func (g *Leader) Do(_ context.Context, _ ashlar.Cred, body, reply wire.Message) 
 	return nil
 }
 
-// Session implements names.Meta.
 func (g *Leader) Session() ashlar.SessionID { return 1 }
 
-// DoIn implements names.Meta.
 func (g *Leader) DoIn(ctx context.Context, _ ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	return g.Do(ctx, cred, body, reply)
 }

@@ -28,7 +28,6 @@ func (m *Memory) Size() int {
 	return len(m.pages) * pageSize
 }
 
-// ReadAt implements io.ReaderAt.
 func (m *Memory) ReadAt(p []byte, off int64) (n int, _ error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -40,7 +39,6 @@ func (m *Memory) ReadAt(p []byte, off int64) (n int, _ error) {
 	return n, nil
 }
 
-// WriteAt implements io.WriterAt.
 func (m *Memory) WriteAt(p []byte, off int64) (n int, _ error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
