@@ -17,7 +17,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # test/released builds the first release
+          fetch-depth: 0 # test/released builds the latest release
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
@@ -36,7 +36,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # upgrades begin with the first release
+          fetch-depth: 0 # the package tests upgrade from the latest release
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod

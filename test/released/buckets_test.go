@@ -5,7 +5,6 @@ package released
 import (
 	"bytes"
 	"errors"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,11 +12,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3test"
-	"github.com/ashlarfs/ashlar/test/harness"
 )
-
-// lastWithoutS3 is the last released commit that does not know buckets.
-const lastWithoutS3 = "2b1f72a"
 
 // bucketsStillWork checks that a stored lock is enforced, and that a stored upload can be completed.
 func bucketsStillWork(t *testing.T, c *Cluster) {
@@ -80,62 +75,5 @@ func cannotChange(t *testing.T, mount string, s3 *s3test.Client) {
 		if r, err := s3.Bucket(LockedBucket).Get(t.Context(), LockedKey); err != nil || string(r.Body) != LockedKey {
 			t.Fatalf("the locked object after an attempt to %s it: %v, %v", way, r, err)
 		}
-	}
-}
-
-// TestOldReleaseBesideBuckets runs a mount, and then a leader, of a release that does not know buckets.
-func TestOldReleaseBesideBuckets(t *testing.T) {
-	t.Parallel()
-	old, err := Binary(t.Context(), lastWithoutS3)
-	if err != nil {
-		withoutHistory(t, err)
-	}
-	harness.Require(t, harness.FUSE)
-	if !harness.IsolateTest(t) {
-		return
-	}
-	// The old release creates the cluster, because a new cluster refuses older nodes.
-	home := t.TempDir()
-	c, err := Open(t.Context(), old, home, "--gateways", "1")
-	if err == nil {
-		c.Stop()
-		c, err = Open(t.Context(), harness.Binary(), home)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Stop()
-	s3, err := c.MakeBuckets(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	oldSide := *c.Cluster
-	oldSide.Binary = old
-	dir := t.TempDir()
-	mount, err := oldSide.Mount(t.Context(), "main", dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer mount.Unmount()
-	cannotChange(t, dir, s3)
-
-	// The gateway n1 restarts last, so one of the old masters leads.
-	for _, name := range []string{"n3", "n2", "n1"} {
-		if c.Binary = old; name == "n1" {
-			c.Binary = harness.Binary()
-		}
-		if err := c.restart(t.Context(), name); err != nil {
-			t.Fatal(err)
-		}
-	}
-	var r *s3test.Response
-	if late := harness.Await(t.Context(), "the gateway responds", func() bool {
-		r, err = s3.Bucket(PlainBucket).Put(t.Context(), "refused", []byte("data"))
-		return r != nil
-	}); late != nil {
-		t.Fatal(late, err)
-	}
-	if r.Status < http.StatusInternalServerError || !strings.Contains(string(r.Body), "older release") {
-		t.Errorf("a PUT under an old leader got status %d: %s", r.Status, r.Body)
 	}
 }

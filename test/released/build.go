@@ -1,9 +1,10 @@
-// Package released keeps what is released usable. It has, of each released commit that
-// changed something stored or said, the directories of a small cluster, its messages, its
-// Go API and its commands in testdata, and tests that the present code still takes them.
+// Package released tests the present code against earlier releases.
 //
-// Binary builds the ashlar of such a commit from this repository's history. test/released/make
-// makes testdata with it. Nothing here runs in a product.
+// The directory testdata has a small cluster of each commit that changed a stored format. Every one
+// must open completely. The command test/released/make stores such a cluster.
+//
+// Only the programs of the latest release must keep working: its running clients, its commands,
+// and the programs on the SDK's page. [Binary] builds that release from the repository's history.
 package released
 
 import (
@@ -20,17 +21,11 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness/cache"
 )
 
-// First is the first released commit.
-const First = "e0b5218"
+// Latest is the last commit of the latest release, 0.15.0.
+const Latest = "8fa7ec65"
 
-// FirstWithTLS is the last commit of 0.4.0. Older releases cannot connect to a node.
-const FirstWithTLS = "97ecdbb2"
-
-// Previous is the last commit of 0.11.0, the last release without `ashlar upgrade finish`.
-const Previous = "a557b39b"
-
-// Binary returns the ashlar of a commit. It is built once for all runs, and kept in
-// ASHLAR_CACHE, otherwise ~/.cache/ashlar.
+// Binary returns the path of a commit's ashlar binary. It builds the binary on first use, and keeps
+// it in ASHLAR_CACHE or ~/.cache/ashlar.
 func Binary(ctx context.Context, commit string) (string, error) {
 	kept, err := cache.Dir()
 	if err != nil {

@@ -22,23 +22,17 @@ import (
 func TestWhatWasStoredOpensWhole(t *testing.T) {
 	t.Parallel()
 	harness.Require(t, harness.FUSE)
-	eachStored(t, func(t *testing.T, commit string) {
-		t.Parallel()
-		if harness.IsolateTest(t) { // The clusters may use the same ports.
-			opens(t, filepath.Join("testdata", commit, "cluster.tar.xz"))
-		}
-	})
-}
-
-// eachStored runs a test for each commit that has testdata.
-func eachStored(t *testing.T, test func(t *testing.T, commit string)) {
-	t.Helper()
-	stored, err := os.ReadDir("testdata")
-	if err != nil || len(stored) == 0 {
-		t.Fatalf("nothing is stored: %v", err)
+	archives, err := filepath.Glob("testdata/*/cluster.tar.xz")
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("found no stored cluster: %v", err)
 	}
-	for _, dir := range stored {
-		t.Run(dir.Name(), func(t *testing.T) { test(t, dir.Name()) })
+	for _, archive := range archives {
+		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
+			t.Parallel()
+			if harness.IsolateTest(t) { // The clusters may use the same ports.
+				opens(t, archive)
+			}
+		})
 	}
 }
 
@@ -62,7 +56,7 @@ func opens(t *testing.T, archive string) {
 	}
 	same(t, read(t, filepath.Join(filepath.Dir(archive), "list.txt")), list)
 	if t.Failed() {
-		t.Logf("with %s a copy can be opened by hand; docs/operations/upgrade.md has the rule", archive)
+		t.Logf("to investigate, unpack %s and open it with `ashlar dev up --dir`", archive)
 	}
 	if c.HasSiteBackup() {
 		siteBackupStillWorks(t, c)
@@ -70,8 +64,8 @@ func opens(t *testing.T, archive string) {
 	if c.HasBuckets() {
 		bucketsStillWork(t, c)
 	}
-	commands := read(t, filepath.Join(filepath.Dir(archive), "commands.txt"))
-	if strings.Contains(commands, "trash restore") {
+	features := strings.Split(read(t, filepath.Join(filepath.Dir(archive), "features.txt")), "\n")
+	if slices.Contains(features, "trash restore") {
 		undoStillWorks(t, c)
 	}
 	if c.HasBackupJob() {
@@ -89,11 +83,11 @@ func opens(t *testing.T, archive string) {
 	if c.HasRecoveryKey() {
 		recoveryKeyStillWorks(t, c)
 	}
-	if strings.Contains(commands, "smb user add --create-account") { // these commits also record pools in backups
-		smbAccountsAreStillRequested(t, c, strings.Contains(commands, "share add --team"))
+	if slices.Contains(features, "smb user add --create-account") { // these commits also record pools in backups
+		smbAccountsAreStillRequested(t, c, slices.Contains(features, "share add --team"))
 		backupStillAssignsPools(t, c)
 	}
-	if strings.Contains(commands, "upgrade status") { // this release may have further capabilities
+	if slices.Contains(features, "upgrade status") { // this release may have further capabilities
 		if out, err := c.Run(t.Context(), "upgrade", "finish"); err != nil {
 			t.Errorf("ashlar upgrade finish: %v\n%s", err, out)
 		}
@@ -101,14 +95,14 @@ func opens(t *testing.T, archive string) {
 	for _, setting := range []struct{ command, want string }{
 		{"smb privilege list", "SeBackupPrivilege"}, {"bucket retention status", "30000"}, {"upgrade status", "the upgrade is finished"},
 	} {
-		if !strings.Contains(commands, setting.command) {
+		if !slices.Contains(features, setting.command) {
 			continue
 		}
 		if out, err := c.Run(t.Context(), strings.Fields(setting.command)...); err != nil || !strings.Contains(out, setting.want) {
 			t.Errorf("ashlar %s lacks %q: %v\n%s", setting.command, setting.want, err, out)
 		}
 	}
-	if strings.Contains(commands, "pool assign") {
+	if slices.Contains(features, "pool assign") {
 		for command, want := range map[string]string{
 			"fs info limited:/accounts":      "pool for new files: assigned",
 			"fs info limited:/accounts/file": "pool: assigned",

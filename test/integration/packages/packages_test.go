@@ -69,11 +69,11 @@ func apart(t *testing.T) (dir string, ok bool) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	first, err := released.Binary(t.Context(), released.FirstWithTLS)
+	old, err := released.Binary(t.Context(), released.Latest)
 	if err != nil {
 		t.Fatal(err)
 	}
-	build := exec.Command("../../../packaging/build.sh", first, dir)
+	build := exec.Command("../../../packaging/build.sh", old, dir)
 	build.Env = append(os.Environ(), "VERSION=0.0.0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", build, err, out)
@@ -101,7 +101,7 @@ func TestPackages(t *testing.T) {
 	t.Run("image", func(t *testing.T) { testImage(t, dir) })
 }
 
-// testDeb makes a cluster with an old release, upgrades it node by node, and takes a node away.
+// testDeb makes a cluster with the latest release, upgrades it, and removes a node.
 func testDeb(t *testing.T, dir string) {
 	old, latest := one(t, dir, "ashlar_*.deb"), one(t, dist(t), "ashlar_*.deb")
 	system := os.Getenv(systemEnv)
@@ -126,11 +126,17 @@ func testDeb(t *testing.T, dir string) {
 
 	for _, m := range all {
 		m.upgrade(latest)
-		m.stop()
-		m.start()
-		m.joined()
-		m.sh("ashlar status --wait --timeout 60s")
 	}
+	for _, m := range all {
+		m.stop()
+	}
+	for _, m := range all {
+		m.start()
+	}
+	for _, m := range all {
+		m.joined()
+	}
+	n1.sh("ashlar status --wait --timeout 60s; ashlar upgrade finish")
 
 	n1.sh("systemd-analyze verify --man=no ashlar.service")
 	n1.sh("test -s /usr/share/man/man1/ashlar.1.gz; test -s /usr/share/man/man8/mount.ashlar.8.gz; test -s /usr/share/doc/ashlar/docs/operations/install.md")

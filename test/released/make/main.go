@@ -4,8 +4,8 @@
 //
 // It builds the ashlar of that commit from history, fills a small cluster with it, kills
 // all of it while programs write, and packs the directories into
-// test/released/testdata/COMMIT. Then it has the same ashlar open a copy, and lists what is
-// there, and the commands that it has. It needs root.
+// test/released/testdata/COMMIT. Then the same binary opens a copy and lists its contents.
+// The command needs root.
 package main
 
 import (
@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -80,8 +81,14 @@ func store(ctx context.Context, commit string) error {
 	if err != nil {
 		return err
 	}
+	var features strings.Builder
+	for _, f := range released.Features {
+		if slices.Contains(commands, f) {
+			fmt.Fprintln(&features, f)
+		}
+	}
 	return errors.Join(os.WriteFile(filepath.Join(out, "list.txt"), []byte(list), 0o644),
-		os.WriteFile(filepath.Join(out, "commands.txt"), []byte(strings.Join(commands, "\n")+"\n"), 0o644))
+		os.WriteFile(filepath.Join(out, "features.txt"), []byte(features.String()), 0o644))
 }
 
 // pack stores a cluster's directories without what only its processes need. What is
