@@ -180,9 +180,6 @@ func ChangeBucket(ctx context.Context, docs ashlar.DocumentStore, b *Bucket, cha
 		if bytes.Equal(d.Value, was) {
 			return current, nil
 		}
-		if err := activateForBucket(ctx, docs, was, d.Value); err != nil {
-			return nil, err
-		}
 		if err := docs.PutDocuments(ctx, d); !errors.Is(err, ashlar.Conflict) {
 			return current, err
 		}

@@ -33,20 +33,6 @@ func (b *Bucket) Block() PublicAccessBlock {
 // HonorsACLs reports whether public ACLs grant access.
 func (b *Bucket) HonorsACLs() bool { return b.ACLs && !b.Block().IgnorePublicACLs }
 
-// activateForBucket excludes the gateways that would ignore a setting in the new record of a bucket.
-func activateForBucket(ctx context.Context, docs ashlar.DocumentStore, was, now []byte) error {
-	const op = "use ACLs or a public access block"
-	needed := wire.BucketCapability(now)
-	if needed <= wire.BucketCapability(was) {
-		return nil
-	}
-	c, ok := docs.(*Conn)
-	if !ok {
-		return ashlar.E(op, ashlar.Invalid, "", errors.New("the change needs an admin.Conn"))
-	}
-	return c.activate(ctx, op, needed)
-}
-
 var bucketLocation = lazyregexp.New(`^[A-Za-z0-9._:-]{0,64}$`)
 
 // CheckBucketLocation fails with [ashlar.Invalid] unless a text can be Bucket.Location.
@@ -93,14 +79,8 @@ func CheckTrustedProxies(networks []netip.Prefix) error {
 
 // SetTrustedProxies replaces the trusted proxies. For a request from one of them, the S3 gateways take the
 // client's address and protocol from the headers X-Forwarded-For and X-Forwarded-Proto.
-//
-// The first proxy needs 0.13.0 on all nodes.
 func (c *Conn) SetTrustedProxies(ctx context.Context, networks []netip.Prefix) error {
-	err := CheckTrustedProxies(networks)
-	if err == nil && len(networks) > 0 {
-		err = c.activate(ctx, "trust a proxy", wire.CapabilityS3Access)
-	}
-	if err != nil {
+	if err := CheckTrustedProxies(networks); err != nil {
 		return err
 	}
 	return state.Change(ctx, c, wire.ProxiesDocument, func(p *wire.TrustedProxies) { p.Networks = networks })

@@ -12,7 +12,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -21,8 +20,6 @@ import (
 const (
 	// bucketIDMax keeps IDs exact in programs that read JSON numbers as floating point.
 	bucketIDMax = 1<<53 - 1
-	// masterProbeTimeout bounds the question whether a master supports buckets.
-	masterProbeTimeout = 3 * time.Second
 )
 
 // BucketOptions configure a new bucket. Either Volume or Creator is required.
@@ -50,9 +47,7 @@ type BucketOptions struct {
 //   - [ashlar.Exist] if the name is in use,
 //   - [ashlar.Busy] if the directory belongs to another bucket, exists although Creator is set, or
 //     overlaps the copy of a bucket (see [Conn.CheckBucketDirectory]),
-//   - [ashlar.TooBig] if the cluster has [BucketsMax] buckets,
-//   - [ashlar.Version] if a master runs a release without buckets, and [ashlar.NotReady] if a master
-//     does not respond. Such a master might become the leader and then ignore object lock.
+//   - [ashlar.TooBig] if the cluster has [BucketsMax] buckets.
 func (c *Conn) CreateBucket(ctx context.Context, name string, o BucketOptions) (*BucketInfo, error) {
 	b, m, cred, err := o.request(name)
 	if err != nil {
@@ -70,13 +65,7 @@ func (c *Conn) CreateBucket(ctx context.Context, name string, o BucketOptions) (
 	if len(existing) >= BucketsMax {
 		return nil, ashlar.E("create bucket", ashlar.TooBig, name, fmt.Errorf("the cluster can have at most %d buckets", BucketsMax))
 	}
-	if err := c.checkMastersKnowBuckets(ctx, name, len(existing) == 0); err != nil {
-		return nil, err
-	}
 	if err := c.CheckBucketDirectory(ctx, b.Volume, b.Path); err != nil {
-		return nil, err
-	}
-	if err := activateForBucket(ctx, c, nil, m.Documents.Documents[0].Value); err != nil {
 		return nil, err
 	}
 	ctx, cancel := c.wire().WithTimeout(ctx)
@@ -130,31 +119,6 @@ func (o *BucketOptions) request(name string) (b *Bucket, m *wire.CreateBucket, c
 	m.Volume, m.Path = b.Volume, b.Path
 	m.Documents = *adminconn.PutMessage([]ashlar.Document{{Name: BucketDocuments + name, Value: value}})
 	return b, m, cred, err
-}
-
-// checkMastersKnowBuckets asks every master for a list of buckets. A master of an older release
-// does not know the request. Any other master answers it or refers to the leader. Only the first
-// bucket needs an answer from all of them, so that later ones can be created while a master is down.
-func (c *Conn) checkMastersKnowBuckets(ctx context.Context, bucket string, first bool) error {
-	st, err := c.Summary(ctx)
-	if err != nil {
-		return err
-	}
-	for _, m := range st.Masters {
-		probe, cancel := context.WithTimeout(ctx, masterProbeTimeout)
-		err := c.wire().Ask(probe, m.Addr, &wire.ListBuckets{Limit: 1}, &wire.BucketList{})
-		cancel()
-		switch {
-		case err == nil || errors.Is(err, ashlar.NotLeader):
-		case errors.Is(err, ashlar.Unsupported):
-			err = fmt.Errorf("master %s runs an older release, which would not enforce object lock", m.Name)
-			return cmderr.Hintf(ashlar.E("create bucket", ashlar.Version, bucket, err), "upgrade every master first")
-		case first:
-			err = fmt.Errorf("cannot check that master %s supports buckets: %s", m.Name, err.Error())
-			return cmderr.Hintf(ashlar.E("create bucket", ashlar.NotReady, bucket, err), "start the master, or remove it with `ashlar node remove %s`", m.Name)
-		}
-	}
-	return nil
 }
 
 // RemoveBucketOptions permit the removal of a bucket that is not empty.

@@ -121,7 +121,6 @@ func (c *Conn) Buckets(ctx context.Context) ([]BucketInfo, error) {
 		byID[b.ID] = b
 	}
 	all := []BucketInfo{}
-	// Without a record there is no request, which masters of an older release would refuse.
 	for q, more := new(wire.ListBuckets), len(records) > 0; more; more = q.From != "" {
 		var page wire.BucketList
 		if err := c.wire().Do(ctx, q, &page); err != nil {

@@ -43,8 +43,5 @@ func (c *Conn) SetMaxRetention(ctx context.Context, limit Retention) error {
 				"shorten it first with `ashlar bucket set %s --retention MODE:PERIOD`", b.Name)
 		}
 	}
-	if err := c.activate(ctx, op, wire.CapabilityS3Rights); err != nil {
-		return err
-	}
 	return state.Change(ctx, c, wire.RetentionDocument, func(l *wire.RetentionLimit) { l.Days = days })
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"net/netip"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client/documenttest"
-	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestBucketNamesFollowTheRulesOfS3(t *testing.T) {
@@ -78,33 +75,5 @@ func TestChangeBucketKeepsConcurrentChanges(t *testing.T) {
 	}
 	if _, err := ChangeBucket(ctx, docs, b, func(b *Bucket) { b.Policy = strings.Repeat("x", BucketRecordMax) }); !errors.Is(err, ashlar.TooBig) {
 		t.Errorf("oversized policy: got %v, want TooBig", err)
-	}
-}
-
-// probedMasters is a route to masters without documents. Each answers a direct request with its error.
-type probedMasters struct {
-	adminconn.Route
-	answers map[string]error
-}
-
-func (probedMasters) Do(context.Context, wire.Message, wire.Message) error { return nil }
-
-func (p probedMasters) Ask(_ context.Context, addr string, _, _ wire.Message) error {
-	return p.answers[addr]
-}
-
-func TestTheFirstBucketNeedsEveryMaster(t *testing.T) {
-	status := &ashlar.Status{Masters: []ashlar.MasterStatus{{Name: "n1", Addr: "leader"}, {Name: "n2", Addr: "follower"}, {Name: "n3", Addr: "third"}}}
-	for answer, want := range map[ashlar.Kind]ashlar.Kind{ashlar.Unsupported: ashlar.Version, ashlar.Unreachable: ashlar.NotReady} {
-		route := probedMasters{answers: map[string]error{"follower": ashlar.NotLeader, "third": answer}}
-		c := (*Conn)(adminconn.New(route, adminconn.Options{Status: status}))
-		_, err := c.CreateBucket(t.Context(), "abc", BucketOptions{Volume: "main"})
-		if !errors.Is(err, want) || !strings.Contains(err.Error(), "master n3") {
-			t.Errorf("a master answers %v: got %v, want %v", answer, err, want)
-		}
-		err = c.checkMastersKnowBuckets(t.Context(), "abc", false)
-		if refused := answer == ashlar.Unsupported; (err != nil) != refused {
-			t.Errorf("a master answers %v for a later bucket: got %v", answer, err)
-		}
 	}
 }

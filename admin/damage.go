@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -17,7 +16,7 @@ func (c *Conn) Damage(ctx context.Context) (*ashlar.Damage, error) {
 	list := &ashlar.Damage{Files: []ashlar.DamagedFile{}}
 	for m := new(wire.ListDamaged); ; {
 		var page wire.DamagedFiles
-		if err := c.callDamage(ctx, m, &page); err != nil {
+		if err := c.wire().Call(ctx, m, &page); err != nil {
 			return nil, err
 		}
 		list.Files, list.Incomplete = append(list.Files, page.Files...), list.Incomplete || page.Incomplete
@@ -31,7 +30,7 @@ func (c *Conn) Damage(ctx context.Context) (*ashlar.Damage, error) {
 // AcknowledgeAmbiguous ends the warning about the ambiguous blocks of some files. It changes no data.
 func (c *Conn) AcknowledgeAmbiguous(ctx context.Context, files []ashlar.Inode) error {
 	for batch := range slices.Chunk(files, wire.DamagedFilesMax) {
-		if err := c.callDamage(ctx, &wire.AcknowledgeFiles{Inodes: batch}, &wire.Empty{}); err != nil {
+		if err := c.wire().Call(ctx, &wire.AcknowledgeFiles{Inodes: batch}, &wire.Empty{}); err != nil {
 			return err
 		}
 	}
@@ -40,7 +39,7 @@ func (c *Conn) AcknowledgeAmbiguous(ctx context.Context, files []ashlar.Inode) e
 
 // AcknowledgeAllAmbiguous is [Conn.AcknowledgeAmbiguous] for all files, including unlisted ones.
 func (c *Conn) AcknowledgeAllAmbiguous(ctx context.Context) error {
-	return c.callDamage(ctx, &wire.AcknowledgeFiles{All: true}, &wire.Empty{})
+	return c.wire().Call(ctx, &wire.AcknowledgeFiles{All: true}, &wire.Empty{})
 }
 
 // Salvage accepts the loss of the unreadable blocks in some files, and in the snapshots and clones that
@@ -50,7 +49,7 @@ func (c *Conn) Salvage(ctx context.Context, files []ashlar.Inode) (blocks uint64
 	for batch := range slices.Chunk(files, wire.DamagedFilesMax) {
 		step := wire.Salvaged{More: true}
 		for step.More {
-			if err := c.callDamage(ctx, &wire.SalvageFiles{Inodes: batch}, &step); err != nil {
+			if err := c.wire().Call(ctx, &wire.SalvageFiles{Inodes: batch}, &step); err != nil {
 				return blocks, err
 			}
 			blocks += step.Blocks
@@ -60,12 +59,4 @@ func (c *Conn) Salvage(ctx context.Context, files []ashlar.Inode) (blocks uint64
 		}
 	}
 	return blocks, err
-}
-
-func (c *Conn) callDamage(ctx context.Context, request, reply wire.Message) error {
-	err := c.wire().Call(ctx, request, reply)
-	if errors.Is(err, ashlar.Unsupported) {
-		return cmderr.Hintf(err, "upgrade all masters to 0.12.0 or later first")
-	}
-	return err
 }

@@ -97,9 +97,7 @@ func (c *Conn) openDisk(ctx context.Context, node string, disk NewDisk) (ashlar.
 	}
 	q := &wire.AddDisk{Node: node, Path: path.Clean(disk.Path), SystemDisk: disk.SystemDisk}
 	var found wire.FoundDisk
-	if err := c.wire().Call(ctx, q, &found); errors.Is(err, ashlar.Unsupported) {
-		return ashlar.DiskStatus{}, cmderr.Hintf(ashlar.E("add disk", ashlar.Unsupported, node+":"+q.Path, nil), "upgrade the masters and the node to 0.13.0 or later first")
-	} else if err != nil {
+	if err := c.wire().Call(ctx, q, &found); err != nil {
 		return ashlar.DiskStatus{}, err
 	}
 	added, err := c.awaitDisk(ctx, q, hex.EncodeToString(found.UUID[:]))

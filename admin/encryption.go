@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -72,10 +71,7 @@ func (c *Conn) locationsOf(ctx context.Context, n Node) (all []ashlar.StorageLoc
 		return unknown("the node is down; if it waits for a locked device, its log says so")
 	}
 	var report wire.EncryptionReport
-	switch err := c.wire().Ask(ctx, n.Addr, &wire.GetEncryption{}, &report); {
-	case errors.Is(err, ashlar.Unsupported):
-		return unknown("the node's release is older than " + wire.CapabilityEncryption.Since())
-	case err != nil || json.Unmarshal(report.Locations, &all) != nil:
+	if c.wire().Ask(ctx, n.Addr, &wire.GetEncryption{}, &report) != nil || json.Unmarshal(report.Locations, &all) != nil {
 		return unknown("the node does not respond")
 	}
 	for _, d := range n.Disks {
@@ -113,14 +109,10 @@ func (c *Conn) CheckEncryption(ctx context.Context) error {
 }
 
 // RequireEncryption sets whether the nodes refuse locations that are not encrypted. Turning that on
-// fails unless [Conn.CheckEncryption] succeeds. It needs 0.13.0 on all nodes.
+// fails unless [Conn.CheckEncryption] succeeds.
 func (c *Conn) RequireEncryption(ctx context.Context, required bool) error {
 	if required {
-		err := c.CheckEncryption(ctx)
-		if err == nil {
-			err = c.activate(ctx, "require encryption at rest", wire.CapabilityEncryption)
-		}
-		if err != nil {
+		if err := c.CheckEncryption(ctx); err != nil {
 			return err
 		}
 	}
@@ -128,12 +120,9 @@ func (c *Conn) RequireEncryption(ctx context.Context, required bool) error {
 }
 
 // SetRecoveryKeys sets the age public keys for new copies of metadata backups outside the data disks.
-// Without keys, the copies are not encrypted. Setting a key needs 0.13.0 on all nodes.
+// Without keys, the copies are not encrypted.
 func (c *Conn) SetRecoveryKeys(ctx context.Context, keys []string) error {
 	keys, err := agefile.CleanKeys(keys)
-	if err == nil && len(keys) > 0 {
-		err = c.activate(ctx, "set a recovery key", wire.CapabilityEncryption)
-	}
 	if err != nil {
 		return err
 	}
@@ -161,7 +150,7 @@ func (c *Conn) RecoveryKeys(ctx context.Context) ([]string, error) {
 func (c *Conn) keptSettings(ctx context.Context, addr string) *wire.EncryptionSettings {
 	s, report := new(wire.EncryptionSettings), new(wire.EncryptionReport)
 	err := c.wire().Ask(ctx, addr, &wire.GetEncryption{}, report)
-	if errors.Is(err, ashlar.Unsupported) || err == nil && json.Unmarshal(report.Settings, s) == nil {
+	if err == nil && json.Unmarshal(report.Settings, s) == nil {
 		return s
 	}
 	return nil

@@ -2,8 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"iter"
 	"math"
 	"time"
@@ -65,11 +63,7 @@ func (c *Conn) Events(ctx context.Context, q EventQuery) iter.Seq2[Event, error]
 				call = c.wire().Watch
 			}
 			var page wire.EventsPage
-			err := call(ctx, new(m), &page)
-			if errors.Is(err, ashlar.Unsupported) {
-				err = fmt.Errorf("the event log requires release 0.4.0 or later on the leading master: %w", err)
-			}
-			if err != nil {
+			if err := call(ctx, new(m), &page); err != nil {
 				yield(Event{}, err)
 				return
 			}

@@ -60,14 +60,14 @@ func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
 	}
 }
 
-// countDelegations returns how many delegations each client holds. Masters before 0.8.0 have none.
+// countDelegations returns how many delegations each client holds.
 func (c *Conn) countDelegations(ctx context.Context, clients []wire.TenantStatus) ([]uint32, error) {
 	var m wire.CountDelegations
 	for i := range clients {
 		m.Tenants = append(m.Tenants, clients[i].ID)
 	}
 	var r wire.DelegationCounts
-	if err := c.wire().Call(ctx, &m, &r); err != nil && !errors.Is(err, ashlar.Unsupported) {
+	if err := c.wire().Call(ctx, &m, &r); err != nil {
 		return nil, err
 	}
 	counts := make([]uint32, len(clients))
@@ -82,9 +82,6 @@ func (c *Conn) listTenants(ctx context.Context, from ashlar.SessionID) (r wire.T
 	err = c.wire().WithSession(ctx, func(s *masterconn.Conn) error {
 		return s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListTenants{From: from, Count: true}, &r)
 	})
-	if masterconn.OldLeader(err) {
-		err = masterconn.ErrOldLeader
-	}
 	return r, err
 }
 
@@ -104,9 +101,6 @@ func (c *Conn) listLapses(ctx context.Context) (map[wire.Turn]time.Time, error) 
 			}
 		}
 	})
-	if masterconn.OldLeader(err) { // it keeps no such clients
-		err = nil
-	}
 	return all, err
 }
 

@@ -29,7 +29,7 @@ var errFenced = errors.New("the gateway has no session")
 
 // AwaitTargets waits until every gateway serves the configuration t or has lost its session with the
 // masters. New initiators can then log in, and removed ones are fenced: no gateway can apply another
-// of their writes. Gateways before 0.14.0 do not wait for forwarded writes. AwaitTargets fails with
+// of their writes. AwaitTargets fails with
 // [ashlar.Timeout] after 30 seconds, and with [ErrNoGateway]. The configuration remains stored.
 func (c *Conn) AwaitTargets(ctx context.Context, t *Targets) error {
 	m := &wire.AwaitTargets{Changes: t.Changes()}
@@ -71,7 +71,7 @@ func (c *Conn) isFenced(ctx context.Context, g *Gateway) bool {
 }
 
 // AwaitExports waits until no gateway serves an NFS configuration from before the call. It fails with
-// [ashlar.Timeout] after 30 seconds. It does not wait for gateways before 0.12.0.
+// [ashlar.Timeout] after 30 seconds.
 func (c *Conn) AwaitExports(ctx context.Context) error {
 	errs, err := c.eachGateway(ctx, func(g *Gateway) error { return c.confirm(ctx, g, &wire.ReloadExports{}, &wire.Empty{}) })
 	if errors.Is(err, ErrNoGateway) {
@@ -87,7 +87,7 @@ func (c *Conn) confirm(ctx context.Context, g *Gateway, m, reply wire.Message) e
 	defer cancel()
 	for {
 		cause := c.askGateway(ctx, g, m, reply)
-		if cause == nil || errors.Is(cause, ashlar.Unsupported) { // an older release cannot confirm
+		if cause == nil {
 			return nil
 		}
 		if c.isFenced(ctx, g) {

@@ -129,7 +129,7 @@ func (c *Conn) listKeys(ctx context.Context) (*wire.Keys, error) {
 	for q := new(wire.ListKeys); ; q.After = all[len(all)-1].Holder.ID {
 		page := new(wire.Keys)
 		if err := c.wire().Call(ctx, q, page); err != nil {
-			return nil, hintUpgrade(err)
+			return nil, err
 		}
 		if all = append(all, page.Keys...); page.More {
 			continue
@@ -238,7 +238,7 @@ func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h w
 
 // prepareProvisioning creates the image volumes of a provisioning key, and returns a status that has them.
 func (c *Conn) prepareProvisioning(ctx context.Context, o *KeyOptions, st *ashlar.Status) (*ashlar.Status, error) {
-	if _, err := (&KeyOptions{Volumes: o.Volumes}).rights(st); err != nil { // a wrong name must activate nothing
+	if _, err := (&KeyOptions{Volumes: o.Volumes}).rights(st); err != nil { // a wrong name must create no volume
 		return nil, err
 	}
 	for _, pool := range o.Images {
@@ -249,9 +249,6 @@ func (c *Conn) prepareProvisioning(ctx context.Context, o *KeyOptions, st *ashla
 		if err != nil {
 			return nil, err
 		}
-	}
-	if err := c.activate(ctx, "create a provisioning key", wire.CapabilityProvisioning); err != nil {
-		return nil, err
 	}
 	return c.Summary(ctx)
 }
@@ -322,7 +319,7 @@ func (c *Conn) certify(ctx context.Context, h wire.Holder) (*trust.Credential, e
 		err = cmderr.Hintf(err, "choose another name, or revoke the existing key first with `ashlar key revoke %v`", h)
 	}
 	if err != nil {
-		return nil, hintUpgrade(err)
+		return nil, err
 	}
 	return trust.NewCredential(key, r.Certificate, r.Trust.Authority)
 }
@@ -403,9 +400,5 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 // RevokeUnlistedKeys permanently revokes the client keys that [Conn.Keys] does not return. These were
 // created after the backup that a restore has used, and have not been used since that restore.
 func (c *Conn) RevokeUnlistedKeys(ctx context.Context) error {
-	err := c.wire().Call(ctx, &wire.SetTrust{Change: wire.RevokeUnlisted}, nil)
-	if errors.Is(err, ashlar.Unsupported) {
-		return cmderr.Hintf(err, "upgrade all masters to 0.8.0 or later first")
-	}
-	return err
+	return c.wire().Call(ctx, &wire.SetTrust{Change: wire.RevokeUnlisted}, nil)
 }

@@ -226,9 +226,6 @@ func (s *S3KeyCreator) Create(ctx context.Context, k *S3Key, secret string) (_ s
 	if len(value) > wire.DocumentMax {
 		return "", ashlar.E("key", ashlar.TooBig, k.Name, fmt.Errorf("the buckets and prefixes of a key must fit into %d bytes", wire.DocumentMax))
 	}
-	if err := s.conn.activateRights(ctx, k); err != nil {
-		return "", err
-	}
 	if err = s.conn.PutDocuments(ctx, ashlar.Document{Name: S3KeyDocuments + k.Name, Value: value}); err == nil {
 		s.names[k.Name], s.accessKeys[k.AccessKey] = true, k.Name
 		err = s.conn.updateBucketUsers(ctx, nil, k)
@@ -275,10 +272,7 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 				return err
 			}
 		}
-		if err := c.resolveBuckets(ctx, k); err != nil {
-			return err
-		}
-		return c.activateRights(ctx, k)
+		return c.resolveBuckets(ctx, k)
 	})
 	if err != nil {
 		return err
@@ -294,14 +288,6 @@ func s3KeyCandidates(ctx context.Context, docs ashlar.DocumentReader, name strin
 	}
 	all, _, err := ReadS3Keys(ctx, docs)
 	return all, err
-}
-
-// activateRights excludes the gateways that would ignore a restriction of a key.
-func (c *Conn) activateRights(ctx context.Context, k *S3Key) error {
-	if !k.DataOnly {
-		return nil
-	}
-	return c.activate(ctx, "restrict a key to data", wire.CapabilityS3Rights)
 }
 
 // CheckCredentials validates the access key and its secret. Both may be empty.

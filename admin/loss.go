@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
@@ -70,7 +69,7 @@ func (c *Conn) listAffected(ctx context.Context, m wire.Message, cursor *[]byte,
 	for done := uint64(0); ; {
 		var page wire.AffectedPage
 		if err := c.wire().Call(ctx, m, &page); err != nil {
-			return needsUpgrade(err)
+			return err
 		}
 		for _, f := range page.Files {
 			if !visit(f) {
@@ -95,14 +94,6 @@ func (c *Conn) countInodes(ctx context.Context) (n uint64, err error) {
 		n += v.Inodes
 	}
 	return n, nil
-}
-
-// needsUpgrade explains the refusal of a request that the leader does not know.
-func needsUpgrade(err error) error {
-	if errors.Is(err, ashlar.Unsupported) {
-		return cmderr.Hintf(err, "upgrade all masters to 0.7.0 or later first")
-	}
-	return err
 }
 
 // PlanLoss returns what [Conn.AcceptLoss] would do if some disks are permanently lost. It changes
@@ -142,11 +133,11 @@ func (c *Conn) PlanRestoredDisk(ctx context.Context, id ashlar.DiskID) (*ashlar.
 }
 
 // AcceptRestoredDisk is [Conn.AcceptDisk] with progress. It returns the record of the loss, or nil if
-// no group depends on the disk or the leader is older than 0.7.0. The progress function may be nil.
+// no group depends on the disk. The progress function may be nil.
 func (c *Conn) AcceptRestoredDisk(ctx context.Context, id ashlar.DiskID, progress ScanProgress) (*ashlar.Loss, error) {
 	plan, err := c.PlanRestoredDisk(ctx, id)
 	switch {
-	case errors.Is(err, ashlar.Unsupported), err == nil && len(plan.Groups) == 0:
+	case err == nil && len(plan.Groups) == 0:
 		return nil, c.wire().Do(ctx, &wire.SetDisk{Disk: id, Accept: true}, nil)
 	case err != nil:
 		return nil, err
@@ -190,7 +181,7 @@ func (c *Conn) ForgetLoss(ctx context.Context, id uint32, progress ScanProgress)
 func (c *Conn) callLoss(ctx context.Context, m wire.Message) (*ashlar.Loss, error) {
 	var r wire.LossReply
 	if err := c.wire().Call(ctx, m, &r); err != nil {
-		return nil, needsUpgrade(err)
+		return nil, err
 	}
 	return &r.Loss, nil
 }

@@ -45,9 +45,7 @@ func (c *Conn) Nodes(ctx context.Context) ([]Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := NodesOf(st, c.quickGatewayInfos(ctx))
-	c.AskReleases(ctx, all)
-	return all, nil
+	return NodesOf(st, c.quickGatewayInfos(ctx)), nil
 }
 
 // quickGatewayInfos describes the gateways as far as they respond within gatewaysTimeout.

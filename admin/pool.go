@@ -91,7 +91,7 @@ func (c *Conn) deletePool(ctx context.Context, name string, force bool) (erased 
 	err = c.wire().WithSession(ctx, func(s *masterconn.Conn) error {
 		return s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ReleasePool{Name: name}, &wire.Empty{})
 	})
-	if err != nil && !masterconn.OldLeader(err) {
+	if err != nil {
 		return nil, err
 	}
 	st, err := c.Summary(ctx)

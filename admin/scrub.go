@@ -111,27 +111,17 @@ func (c *Conn) SetScrub(ctx context.Context, s ScrubSettings) error {
 	if s.Every != 0 && s.Every < time.Second {
 		return ashlar.E("change the scrub settings", ashlar.Invalid, "", errors.New("the period must be between 1 second and 365 days"))
 	}
-	return c.setScrub(ctx, &wire.SetScrub{EveryMs: uint64(s.Every.Milliseconds()), Off: s.Off, Bandwidth: s.Bandwidth})
+	return c.wire().Do(ctx, &wire.SetScrub{EveryMs: uint64(s.Every.Milliseconds()), Off: s.Off, Bandwidth: s.Bandwidth}, nil)
 }
 
 // PauseScrub pauses the automatic scrub within seconds. It does not affect [Conn.StartScrub].
 func (c *Conn) PauseScrub(ctx context.Context) error {
-	return c.setScrub(ctx, &wire.SetScrub{Pause: true})
+	return c.wire().Do(ctx, &wire.SetScrub{Pause: true}, nil)
 }
 
 // ResumeScrub continues the automatic scrub where [Conn.PauseScrub] stopped it.
 func (c *Conn) ResumeScrub(ctx context.Context) error {
-	return c.setScrub(ctx, &wire.SetScrub{Resume: true})
-}
-
-func (c *Conn) setScrub(ctx context.Context, m *wire.SetScrub) error {
-	// An older leader could not even decode the operation.
-	if st, err := c.Status(ctx); err != nil {
-		return err
-	} else if st.Scrub == nil && st.Upgrade == nil { // only administrators see st.Scrub
-		return needsUpgrade(ashlar.E("change the scrub settings", ashlar.Unsupported, "", nil))
-	}
-	return c.wire().Do(ctx, m, nil)
+	return c.wire().Do(ctx, &wire.SetScrub{Resume: true}, nil)
 }
 
 // WaitScrub updates the results of [Conn.StartScrub] until every scrub has finished. Finding damage

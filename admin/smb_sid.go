@@ -10,7 +10,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // The access control list of a file names local users by the server's security identifier (SID) and
@@ -49,12 +48,9 @@ func CheckSMBSID(sid string) error {
 }
 
 // SetSMBSID replaces the SID of the server, which restarts Samba. Local users lose the rights that
-// access control lists give them under the old SID. SetSMBSID needs 0.12.0 on all nodes.
+// access control lists give them under the old SID.
 func (c *Conn) SetSMBSID(ctx context.Context, sid string) error {
 	if err := CheckSMBSID(sid); err != nil {
-		return err
-	}
-	if err := c.activate(ctx, "set the SID of the SMB server", wire.CapabilityServerSID); err != nil {
 		return err
 	}
 	return state.Change(ctx, c, smbSIDDocument, func(s *storedSID) { s.SID = sid })
@@ -76,11 +72,8 @@ func (c *Conn) ConfigureSMB(ctx context.Context, edit func(*SMBServer)) error {
 	return ChangeSMBServer(ctx, c, edit)
 }
 
-// deriveSID stores the SID for a name, unless the cluster has one or may have gateways that would ignore it.
+// deriveSID stores the SID for a name, unless the cluster has one.
 func (c *Conn) deriveSID(ctx context.Context, name string) error {
-	if st, err := c.Summary(ctx); err != nil || st.Upgrade == nil || !st.Upgrade.Finished {
-		return err
-	}
 	sum := sha256.Sum256([]byte(sidLabel + name))
 	return state.Change(ctx, c, smbSIDDocument, func(s *storedSID) {
 		if s.SID == "" {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -102,8 +102,7 @@ func FindTier(st *ashlar.Status, pool string) (ashlar.TierStatus, error) {
 // SetTier gives a pool a cold tier, or replaces all settings of its tier. It also cancels a
 // [Conn.RemoveTier] that has not finished. The masters refuse a code that the pool's replicas or the
 // disks cannot protect. SetTier fails with [ashlar.NoSpace] if the encoded data would not fit, and with
-// [ashlar.Invalid] if it needs [TierOptions.Force]. It fails with [ashlar.Version] unless all nodes have release 0.15.0 or
-// later, and afterwards the cluster cannot return to an older release.
+// [ashlar.Invalid] if it needs [TierOptions.Force].
 func (c *Conn) SetTier(ctx context.Context, pool string, o TierOptions) error {
 	if _, err := ParseTierCode(o.Code.String()); err != nil {
 		return err
@@ -117,50 +116,34 @@ func (c *Conn) SetTier(ctx context.Context, pool string, o TierOptions) error {
 	}
 	m := wire.SetTier{Pool: pool, Code: wire.Code(o.Code), Labels: o.Labels, AfterMs: uint64(after.Milliseconds()), Compress: o.Compress}
 	if o.Force {
-		return c.changeTier(ctx, "set", pool, &wire.ForceTier{SetTier: m})
+		return c.changeTier(ctx, &wire.ForceTier{SetTier: m})
 	}
-	return confirmable(c.changeTier(ctx, "set", pool, &m))
+	return confirmable(c.changeTier(ctx, &m))
 }
 
 // FlushTier starts encoding a pool's chunks regardless of their age. Small chunks stay replicated.
 // It fails with [ashlar.NoSpace] if the tier's disks cannot hold the data. Use [Conn.WaitTierFlushed] to wait for the end.
 func (c *Conn) FlushTier(ctx context.Context, pool string) error {
-	return c.changeTier(ctx, "flush", pool, &wire.FlushTier{Pool: pool})
+	return c.changeTier(ctx, &wire.FlushTier{Pool: pool})
 }
 
 // RemoveTier starts returning a pool's encoded data to its replicas. It fails with [ashlar.NoSpace] if
 // they cannot hold the data. The tier disappears when no shard is left. Use [Conn.WaitTierRemoved] to wait for that.
 func (c *Conn) RemoveTier(ctx context.Context, pool string) error {
-	return c.changeTier(ctx, "remove", pool, &wire.RemoveTier{Pool: pool})
+	return c.changeTier(ctx, &wire.RemoveTier{Pool: pool})
 }
 
 // tierReportWait is how long a change of a tier waits for the reports that a new leader or primary lacks.
 const tierReportWait = 10 * time.Second
 
-func (c *Conn) changeTier(ctx context.Context, verb, pool string, request wire.Message) error {
+func (c *Conn) changeTier(ctx context.Context, request wire.Message) error {
 	deadline := time.Now().Add(tierReportWait)
 	for {
-		err := c.sendTierChange(ctx, verb, pool, request)
-		if !errors.Is(err, ashlar.Busy) || time.Now().After(deadline) {
-			return err
-		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		err := c.wire().Do(ctx, request, nil)
+		if !errors.Is(err, ashlar.Busy) || time.Now().After(deadline) || !clock.Sleep(ctx, clock.Real, time.Second) {
 			return err
 		}
 	}
-}
-
-func (c *Conn) sendTierChange(ctx context.Context, verb, pool string, request wire.Message) error {
-	err := c.wire().Do(ctx, request, nil)
-	if masterconn.OldLeader(err) {
-		err = ashlar.E("", ashlar.Version, "", fmt.Errorf("the leading master's release is older than %s", wire.CapabilityTiers.Since()))
-	}
-	if errors.Is(err, ashlar.Version) {
-		return cmderr.Hintf(fmt.Errorf("cannot %s the tier of pool %s: %w", verb, ashlar.Printable(pool), err), upgradeHint)
-	}
-	return err
 }
 
 // TierProgress is called with the tier's status each time that a wait for the tier continues.

@@ -135,11 +135,7 @@ const pathsShown = 10
 func (c *Conn) trashDo(ctx context.Context, req, reply wire.Message) error {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
-	err := c.wire().WithSession(ctx, func(s *masterconn.Conn) error { return s.Do(ctx, ashlar.Cred{Checked: true}, req, reply) })
-	if err = masterconn.ExplainOldLeader(err); errors.Is(err, ashlar.Unsupported) {
-		err = cmderr.Hintf(err, "the trash needs release 0.10.0 or later on the leading master; `ashlar node list` shows the masters")
-	}
-	return err
+	return c.wire().WithSession(ctx, func(s *masterconn.Conn) error { return s.Do(ctx, ashlar.Cred{Checked: true}, req, reply) })
 }
 
 // SetTrashRetention sets how long a volume keeps deleted files. 0 turns its trash off. The masters

@@ -52,7 +52,7 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 	var now wire.TrustNow
 	err := c.wire().Call(ctx, &wire.WatchTrust{}, &now)
 	if err != nil {
-		return nil, hintUpgrade(err)
+		return nil, err
 	}
 	t := &Trust{
 		Authority: fingerprint(now.Trust.Authority), authority: now.Trust.Authority, Certificate: trust.CertificateText(now.Trust.Authority),
@@ -93,14 +93,6 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 	}
 	t.Caller = t.keys.Caller.String()
 	return t, nil
-}
-
-// hintUpgrade explains the refusal of a master whose release has no certificates.
-func hintUpgrade(err error) error {
-	if errors.Is(err, ashlar.Unsupported) {
-		return cmderr.Hintf(err, "certificates require release 0.4.0 or later on all masters; upgrade every node first")
-	}
-	return err
 }
 
 // SetDataEncryption turns the encryption of file and image data on the network on or off. The data
@@ -199,7 +191,7 @@ func (c *Conn) JoinToken(ctx context.Context, valid time.Duration) (string, erro
 			return trust.FormatToken(&t)
 		}
 		if !ashlar.KindOf(err).Retryable() {
-			return "", hintUpgrade(err)
+			return "", err
 		}
 		if pause(ctx, pollInterval) != nil {
 			err = fmt.Errorf("cannot get a join token from any master (tried %s); the last error was: %w", strings.Join(masters, ", "), err)

@@ -4,17 +4,15 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Usage reports what uses the space. It returns the leader's latest figures within a second, and has
 // the leader measure again in the background if they are old. Check the report's State and Age.
-// It needs an administrator's rights, and masters of 0.13.0 or later.
+// It needs an administrator's rights.
 func (c *Conn) Usage(ctx context.Context, q ashlar.UsageQuery) (*ashlar.Usage, error) {
 	return c.usage(ctx, q, false, nil)
 }
@@ -40,10 +38,7 @@ func (c *Conn) usage(ctx context.Context, q ashlar.UsageQuery, refresh bool, pro
 	}
 	for {
 		var reply wire.UsageReply
-		switch err := c.wire().Call(ctx, request, &reply); {
-		case errors.Is(err, ashlar.Unsupported):
-			return nil, cmderr.Hintf(fmt.Errorf("cannot report the used space: %w", err), "upgrade the masters to 0.13.0 or later; `ashlar upgrade status` shows the releases")
-		case err != nil:
+		if err := c.wire().Call(ctx, request, &reply); err != nil {
 			return nil, err
 		}
 		u := new(ashlar.Usage)

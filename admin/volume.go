@@ -9,9 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -117,7 +115,7 @@ func (c *Conn) setVolumePool(ctx context.Context, volume, pool string) error {
 		return err
 	}
 	if err := c.wire().Do(ctx, &wire.AssignPool{Inode: ashlar.Inode(v.Root), Pool: pool}, nil); err != nil {
-		return fmt.Errorf("cannot change the pool of volume %s: %w", volume, state.ExplainAssignPool(err))
+		return fmt.Errorf("cannot change the pool of volume %s: %w", volume, err)
 	}
 	return nil
 }
@@ -126,11 +124,7 @@ func (c *Conn) setSnapdir(ctx context.Context, volume string, s ashlar.Snapdir) 
 	if err := checkSnapdir(s); err != nil {
 		return err
 	}
-	err := masterconn.ExplainOldLeader(c.wire().Do(ctx, &wire.SetSnapdir{Volume: volume, Visible: s == ashlar.SnapdirVisible}, nil))
-	if errors.Is(err, ashlar.Unsupported) {
-		return cmderr.Hintf(fmt.Errorf("cannot set snapdir: %w", err), "upgrade the masters to 0.12.0 or later; `ashlar node list` shows the releases")
-	}
-	return err
+	return c.wire().Do(ctx, &wire.SetSnapdir{Volume: volume, Visible: s == ashlar.SnapdirVisible}, nil)
 }
 
 func checkSnapdir(s ashlar.Snapdir) error {

@@ -1,11 +1,7 @@
 package client
 
 import (
-	"errors"
-
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -23,7 +19,7 @@ type DirectoryPool struct {
 func (v *Volume) AssignPool(dir, pool string) error {
 	a, err := v.find(v.ctx, dir, true)
 	if err == nil {
-		err = state.ExplainAssignPool(v.fs.Do(v.ctx, v.cred, &wire.AssignPool{Inode: a.Inode, Pool: pool}, &wire.Empty{}))
+		err = v.fs.Do(v.ctx, v.cred, &wire.AssignPool{Inode: a.Inode, Pool: pool}, &wire.Empty{})
 	}
 	return pathError("assign pool", dir, err)
 }
@@ -33,12 +29,7 @@ func (v *Volume) PoolOf(name string) (DirectoryPool, error) {
 	var r wire.DirectoryPool
 	a, err := v.find(v.ctx, name, true)
 	if err == nil {
-		err = masterconn.ExplainOldLeader(v.fs.Do(v.ctx, v.cred, &wire.GetPool{Inode: a.Inode}, &r))
-	}
-	if errors.Is(err, ashlar.Unsupported) { // under an older leader, a volume has one pool
-		if r.Pool, err = v.fs.Volume().Pool, nil; a.Type == ashlar.TypeDir {
-			r.Path = "/"
-		}
+		err = v.fs.Do(v.ctx, v.cred, &wire.GetPool{Inode: a.Inode}, &r)
 	}
 	return DirectoryPool(r), pathError("pool", name, err)
 }
@@ -47,9 +38,7 @@ func (v *Volume) PoolOf(name string) (DirectoryPool, error) {
 func (v *Volume) DirectoryPools() (all []DirectoryPool, err error) {
 	for m := (&wire.ListDirectoryPools{Volume: v.fs.Volume().ID}); ; {
 		var r wire.DirectoryPools
-		if err := v.fs.Do(v.ctx, ashlar.Cred{Checked: true}, m, &r); masterconn.OldLeader(err) {
-			return nil, nil
-		} else if err != nil {
+		if err := v.fs.Do(v.ctx, ashlar.Cred{Checked: true}, m, &r); err != nil {
 			return nil, err
 		}
 		for _, p := range r.List {

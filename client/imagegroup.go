@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -75,9 +74,7 @@ func (c *Client) snapshotGroup(ctx context.Context, group []imageName) error {
 		r.Snapshots, records = append(r.Snapshots, s), append(records, r)
 		clones.List = append(clones.List, wire.Clone{Source: r.Inode, Parent: v.Root, Name: imageFileName(n.name+"@"+n.snapshot, s.UUID)})
 	}
-	if err := c.do(ctx, &clones, nil); masterconn.OldLeader(err) {
-		return ashlar.E("snapshot images", ashlar.Unsupported, "", errors.New("a snapshot of several images needs release 0.10.0 on the masters; upgrade them first"))
-	} else if err != nil {
+	if err := c.do(ctx, &clones, nil); err != nil {
 		return err
 	}
 	for i, r := range records {

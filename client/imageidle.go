@@ -22,7 +22,7 @@ func (c *Client) ownIdleImage(ctx context.Context, r *imageRecord) (*Lock, error
 	switch err := c.askGatewayToYield(ctx, r.UUID); {
 	case errors.Is(err, ashlar.Busy): // it names the initiator
 		return nil, err
-	case err != nil: // the owner is no gateway, or an older one
+	case err != nil: // the owner is not a gateway
 		return nil, busy
 	}
 	return c.ownImage(ctx, r.UUID, r.Path(), false)

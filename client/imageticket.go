@@ -9,7 +9,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -54,7 +53,7 @@ func (t *ImageTicket) admits(inode ashlar.Inode, writer uint64) bool {
 func (i *Image) NewTicket(ctx context.Context) (ImageTicket, error) {
 	var w wire.ImageWriter
 	if err := i.c.do(ctx, &wire.GetImageWriter{Inode: i.inode}, &w); err != nil {
-		return ImageTicket{}, masterconn.ExplainOldLeader(err)
+		return ImageTicket{}, err
 	}
 	// The masters number sessions in ascending order, and every key may open one.
 	other, err := DialConfig(ctx, i.c.conf)

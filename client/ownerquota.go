@@ -2,7 +2,6 @@ package client
 
 import (
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -51,11 +50,7 @@ func (v *Volume) RemoveOwnerQuota(o Owner) error {
 
 func (v *Volume) setOwnerQuota(m *wire.SetOwnerQuota) error {
 	m.Root = v.fs.Root()
-	err := v.c.meta.Do(v.ctx, v.cred, m, &wire.Empty{})
-	if masterconn.OldLeader(err) {
-		return masterconn.ErrOldLeader
-	}
-	return err
+	return v.c.meta.Do(v.ctx, v.cred, m, &wire.Empty{})
 }
 
 // OwnerQuotas returns the defaults, and every user and group that has files or limits in the volume.
@@ -77,9 +72,7 @@ func (v *Volume) OwnerQuotasOf(name string) ([]OwnerQuota, error) {
 func (v *Volume) ownerQuotas(m *wire.GetOwnerQuotas) (all []OwnerQuota, _ error) {
 	for {
 		var r wire.OwnerQuotas
-		if err := v.c.meta.Do(v.ctx, ashlar.Cred{Checked: true}, m, &r); masterconn.OldLeader(err) {
-			return nil, nil // an older master cannot lead a cluster that has such quotas
-		} else if err != nil {
+		if err := v.c.meta.Do(v.ctx, ashlar.Cred{Checked: true}, m, &r); err != nil {
 			return nil, err
 		}
 		for _, q := range r.List {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -55,7 +54,7 @@ type RestoreOptions struct {
 // [ashlar.Unsupported] after it has restored all files.
 func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions) error {
 	var buckets wire.BoolReply
-	if err := v.c.do(v.ctx, &wire.HasBuckets{Volume: v.fs.Volume().ID}, &buckets); err != nil && !errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) {
+	if err := v.c.do(v.ctx, &wire.HasBuckets{Volume: v.fs.Volume().ID}, &buckets); err != nil {
 		return pathError("restore", name, err)
 	}
 	saved, _, err := state.SavedBuckets(v.ctx, v.c.do, v.fs.Volume().ID, from.ID)

@@ -2,13 +2,11 @@ package client
 
 import (
 	"cmp"
-	"errors"
 	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -52,14 +50,11 @@ func (v *Volume) describeSnapshot(s *wire.VolumeSnapshot) VolumeSnapshot {
 }
 
 // CreateSnapshot takes a snapshot of the whole volume. The snapshot has every change that any client
-// completed before the call, and is on stable storage when the call returns. It fails with
-// [ashlar.Unsupported] until all nodes run release 0.10.0 or later.
+// completed before the call, and is on stable storage when the call returns.
 func (v *Volume) CreateSnapshot(o SnapshotOptions) (VolumeSnapshot, error) {
 	var s wire.VolumeSnapshot
 	m := &wire.CreateSnapshot{Volume: v.fs.Volume().ID, Name: o.Name, Owner: o.Owner, Temporary: o.Temporary}
-	if err := v.c.do(v.ctx, m, &s); masterconn.OldLeader(err) {
-		return VolumeSnapshot{}, ashlar.E("create snapshot", ashlar.Unsupported, "", errors.New("a master runs a release before 0.10.0; upgrade all masters first"))
-	} else if err != nil {
+	if err := v.c.do(v.ctx, m, &s); err != nil {
 		return VolumeSnapshot{}, err
 	}
 	return v.describeSnapshot(&s), nil
@@ -68,7 +63,7 @@ func (v *Volume) CreateSnapshot(o SnapshotOptions) (VolumeSnapshot, error) {
 // Snapshots returns the snapshots of the volume, oldest first, without the temporary ones.
 func (v *Volume) Snapshots() ([]VolumeSnapshot, error) {
 	var list wire.SnapshotList
-	if err := v.c.do(v.ctx, &wire.ListSnapshots{Volume: v.fs.Volume().ID}, &list); err != nil && !masterconn.OldLeader(err) {
+	if err := v.c.do(v.ctx, &wire.ListSnapshots{Volume: v.fs.Volume().ID}, &list); err != nil {
 		return nil, err
 	}
 	all := []VolumeSnapshot{}

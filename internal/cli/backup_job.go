@@ -166,7 +166,8 @@ func applyDefaults(ctx context.Context, a *admin.Conn, s *job.Settings, changed 
 	if changed("verify-every") {
 		return nil
 	}
-	return s.VerifyByDefault(ctx, a, changed("verify-parts"))
+	s.VerifyByDefault(changed("verify-parts"))
+	return nil
 }
 
 func (o *jobOptions) add(cmd *cobra.Command, g *global, name, source, location string) error {

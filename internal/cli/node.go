@@ -60,11 +60,7 @@ func (g *global) withNodes(ctx context.Context, fn func([]admin.Node) error) err
 		if err != nil {
 			return err
 		}
-		all := admin.NodesOf(st, g.gateways(ctx, a))
-		if st.Upgrade == nil { // the leader is too old to know the releases
-			a.AskReleases(ctx, all)
-		}
-		return fn(all)
+		return fn(admin.NodesOf(st, g.gateways(ctx, a)))
 	})
 }
 

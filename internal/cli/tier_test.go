@@ -136,13 +136,6 @@ func TestTierSetRefusesWrongUsageWithoutAChange(t *testing.T) {
 	}
 }
 
-func TestTierCommandsExplainAnOlderLeader(t *testing.T) {
-	l := &tierLeader{tiers: []ashlar.TierStatus{{}}, refusal: ashlar.E("decode", ashlar.Corrupt, "", errors.New("unknown message 1600"))}
-	for _, line := range []string{"set default --code 2+1", "flush default", "off default --wait"} {
-		l.expect(t, line, exitFailed, "older than 0.15.0", "upgrade and start every node")
-	}
-}
-
 func TestAWaitForATierReportsAPauseOnceAndTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &tierLeader{tiers: []ashlar.TierStatus{{State: admin.TierFlushing, BacklogBytes: 5 << 20, Paused: "no open set"}}}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -34,9 +33,9 @@ var directoryPoolKind = &kind[directoryPool]{
 		return cmp.Or(directory{want.Volume, want.Path}.checkOutsideSnapshots(), r.needAssignablePool(want.Pool), r.needDirectory(ctx, want.Volume, want.Path))
 	},
 	put: func(ctx context.Context, c *cluster, want, _ *directoryPool) error {
-		return state.ExplainAssignPool(c.changeDirectory(ctx, directory{want.Volume, want.Path}, func(ino ashlar.Inode) wire.Message {
+		return c.changeDirectory(ctx, directory{want.Volume, want.Path}, func(ino ashlar.Inode) wire.Message {
 			return &wire.AssignPool{Inode: ino, Pool: want.Pool}
-		}))
+		})
 	},
 }
 

@@ -94,9 +94,7 @@ var jobKind = &kind[backupJob]{
 		case r.given("verify_every") && !r.given("verify_parts"):
 			want.VerifyParts = 0
 		case have == nil && !r.given("verify_every"):
-			if err := want.VerifyByDefault(ctx, r.live.conn, r.given("verify_parts")); err != nil {
-				return err
-			}
+			want.VerifyByDefault(r.given("verify_parts"))
 		}
 		return want.Normalize()
 	},

@@ -7,25 +7,16 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Do sends an operation to the masters.
 type Do func(ctx context.Context, body, reply wire.Message) error
 
-// doIfKnown sends an operation without a reply. It succeeds if the leader is too old to know the operation.
-func doIfKnown(ctx context.Context, do Do, m wire.Message) error {
-	if err := do(ctx, m, &wire.Empty{}); !masterconn.OldLeader(err) {
-		return err
-	}
-	return nil
-}
-
 // CheckBase fails with ashlar.Conflict if a recovery may have changed the snapshot with the given name.
 // A copy of it elsewhere may then differ, so increments on it would mix two histories.
 func CheckBase(ctx context.Context, do Do, name string, m *wire.CheckBase) error {
-	err := doIfKnown(ctx, do, m)
+	err := do(ctx, m, &wire.Empty{})
 	if errors.Is(err, ashlar.Conflict) {
 		return cmderr.Hintf(fmt.Errorf("cannot start from snapshot %s: %w", name, err), "take a new snapshot, and copy it in full to a new target")
 	}
@@ -35,5 +26,5 @@ func CheckBase(ctx context.Context, do Do, name string, m *wire.CheckBase) error
 // ReportRestore records the start of a restore in the event log.
 func ReportRestore(ctx context.Context, do Do, m wire.ReportRestore) error {
 	m.Source, m.Target = wire.Clip(m.Source, wire.EventTextMax), wire.Clip(m.Target, wire.EventTextMax)
-	return doIfKnown(ctx, do, &m)
+	return do(ctx, &m, &wire.Empty{})
 }

@@ -2,10 +2,8 @@ package state
 
 import (
 	"context"
-	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -16,9 +14,7 @@ func SavedBuckets(ctx context.Context, do func(context.Context, wire.Message, wi
 ) {
 	for m := (&wire.ListSavedBuckets{Volume: volume, Snapshot: snapshot}); ; {
 		var page wire.SavedBucketList
-		if err := do(ctx, m, &page); errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) && m.From == 0 { // the leader runs a release before 0.12.0
-			return nil, false, nil
-		} else if err != nil {
+		if err := do(ctx, m, &page); err != nil {
 			return nil, false, err
 		}
 		if all, m.From = append(all, page.List...), page.Next; m.From == 0 {

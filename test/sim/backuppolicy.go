@@ -42,11 +42,7 @@ type oldSource struct {
 func (s oldSource) Header() stream.Header { return s.header }
 
 // initialBackupPolicy stores the old backups, and returns a policy that keeps the last of each day.
-// It does nothing before the upgrade is finished.
 func (r *run) initialBackupPolicy(ctx context.Context, c *sdk.Client) (p backupjob.Policy, err error) {
-	if ok, err := backupjob.SupportsPolicies(ctx, c.Admin()); !ok || err != nil {
-		return p, err
-	}
 	volume, err := c.VolumeID(ctx, backupJobName)
 	for i := 0; i < oldBackups && err == nil; i++ {
 		snapshot := stream.Snapshot{ID: fmt.Sprint("old", i), Created: oldBackupTime.Add(time.Duration(i) * oldBackupStep)}

@@ -21,11 +21,8 @@ const (
 	siteEvery   = 4 // seconds
 )
 
-// makeSiteJob adds a site job with the store and the key of another job. It does nothing before the upgrade is finished.
+// makeSiteJob adds a site job with the store and the key of another job.
 func makeSiteJob(ctx context.Context, c *sdk.Client, s backupjob.Settings) error {
-	if ok, err := backupjob.SupportsPolicies(ctx, c.Admin()); !ok || err != nil {
-		return err
-	}
 	if _, err := c.CreateImage(ctx, backupJobName, sdk.CreateImage{Size: 1 << 20}); err != nil {
 		return err
 	}

@@ -22,7 +22,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -362,9 +361,5 @@ func (r *restorer) restoreWithin(ctx context.Context, dir directory) error {
 	if b == nil {
 		return nil
 	}
-	err := r.newImporter(&b.Bucket).path(ctx, dir.inode, strings.TrimPrefix(strings.TrimPrefix(dir.path, b.Path), "/"))
-	if errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) { // the leader runs a release before 0.12.0
-		return nil
-	}
-	return err
+	return r.newImporter(&b.Bucket).path(ctx, dir.inode, strings.TrimPrefix(strings.TrimPrefix(dir.path, b.Path), "/"))
 }

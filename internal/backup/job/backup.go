@@ -11,9 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
-	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // warningsMax is how many warnings of a backup the state keeps.
@@ -232,16 +230,9 @@ func (r *run) writeStream(ctx context.Context, src source, from, to string, retr
 		return b, nil, err
 	}
 	defer func() { _ = changes.Close(ctx) }() // otherwise the end of the session closes it
-	active, err := state.ActiveCapability(ctx, plumbing.Wire(r.Client.Admin()).Call)
-	if err != nil {
-		return b, nil, err
-	}
-	format2 := active >= wire.CapabilityBackupFormat2
-	if format2 {
-		changes.ForBackup(retry)
-	}
+	changes.ForBackup(retry)
 	o := repository.WriteOptions{
-		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, Copies: format2, LimitDownload: true,
+		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, Copies: true, LimitDownload: true,
 		Starting: func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
 	}
 	if r.site != nil {

@@ -24,23 +24,16 @@ func (s *Settings) Check(ctx context.Context, a *admin.Conn, secretKey string, i
 	if _, err := store.Open(s.Config, secretKey); err != nil {
 		return err
 	}
-	if err := (&Job{Settings: *s}).checkPolicySupport(ctx, a); err != nil {
-		return err
-	}
 	return checkNodes(ctx, a, s.Nodes)
 }
 
 // VerifyByDefault sets the verification of a new job for which the user has chosen no interval.
 // hasParts says that the user has chosen VerifyParts.
-func (s *Settings) VerifyByDefault(ctx context.Context, a *admin.Conn, hasParts bool) error {
+func (s *Settings) VerifyByDefault(hasParts bool) {
 	if !hasParts {
-		if ok, err := SupportsPolicies(ctx, a); !ok || err != nil {
-			return err
-		}
 		s.VerifyParts = DefaultVerifyParts
 	}
 	s.VerifyEvery = daySeconds
-	return nil
 }
 
 // checkNewName is not part of clean, because an existing job with such a name must stay usable.

@@ -61,7 +61,7 @@ func RequestEdit(ctx context.Context, a *admin.Conn, name string, e Edit) (*Job,
 		}
 		j.edit = e
 		j.edit.Number++
-		return errors.Join(j.checkNotRemoving(), j.checkPolicySupport(ctx, a))
+		return j.checkNotRemoving()
 	})
 }
 

@@ -48,9 +48,6 @@ func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*
 	if err := checkNodes(ctx, c.Admin(), j.Nodes); err != nil {
 		return nil, err
 	}
-	if err := j.checkPolicySupport(ctx, c.Admin()); err != nil {
-		return nil, err
-	}
 	if err := j.seal(ctx, c.Admin(), secretKey); err != nil {
 		return nil, err
 	}
@@ -159,9 +156,6 @@ func set(ctx context.Context, a *admin.Conn, name string, edit func(*Settings) e
 			return err
 		}
 		if err := j.clean(); err != nil {
-			return err
-		}
-		if err := j.checkPolicySupport(ctx, a); err != nil {
 			return err
 		}
 		if !slices.Equal(nodes, j.Nodes) {

@@ -8,12 +8,9 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
-	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const (
@@ -105,24 +102,6 @@ func (s *Settings) cleanPolicy() error {
 		return cmderr.Usagef("--verify-parts needs an interval: add --verify-every, such as 1d")
 	}
 	return nil
-}
-
-// SupportsPolicies reports whether the cluster keeps out all nodes that would ignore a [Policy] or a protection.
-func SupportsPolicies(ctx context.Context, a *admin.Conn) (bool, error) {
-	active, err := state.ActiveCapability(ctx, plumbing.Wire(a).Call)
-	return active >= wire.CapabilityBackupFormat2, err
-}
-
-func (j *Job) checkPolicySupport(ctx context.Context, a *admin.Conn) error {
-	if !j.hasPolicy() {
-		return nil
-	}
-	if ok, err := SupportsPolicies(ctx, a); ok || err != nil {
-		return err
-	}
-	return cmderr.Hintf(ashlar.E("backup job", ashlar.Version, j.Name,
-		errors.New("older nodes would ignore site backups, exclusions, retention by day, week or month, partial verification, and the protection or deletion of a backup")),
-		"upgrade all nodes, and run `ashlar upgrade finish`")
 }
 
 // decodePolicy completes a job from its policy record, which may be absent or belong to an earlier job.

@@ -13,7 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -137,7 +136,7 @@ func (s *VolumeSource) bucketWarnings(ctx context.Context) ([]string, error) {
 	buckets, err := s.c.Admin().Buckets(ctx)
 	if errors.Is(err, ashlar.Permission) {
 		var found wire.BoolReply
-		if err := s.do(ctx, &wire.HasBuckets{Volume: s.fs.Volume().ID}, &found); err != nil && !errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) && !errors.Is(err, ashlar.Permission) {
+		if err := s.do(ctx, &wire.HasBuckets{Volume: s.fs.Volume().ID}, &found); err != nil && !errors.Is(err, ashlar.Permission) {
 			return nil, err
 		} else if !found.Yes {
 			return nil, nil

@@ -13,7 +13,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -81,7 +80,7 @@ func (p *poolAssigner) assign(ctx context.Context, n *volumeNode, dir string, so
 	if pool == "" {
 		return nil
 	}
-	err := state.ExplainAssignPool(n.fs.Do(ctx, superuser, &wire.AssignPool{Inode: n.inode, Pool: pool}, &wire.Empty{}))
+	err := n.fs.Do(ctx, superuser, &wire.AssignPool{Inode: n.inode, Pool: pool}, &wire.Empty{})
 	if err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()

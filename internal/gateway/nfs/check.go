@@ -20,7 +20,7 @@ func (r *service) check(exports int) func(context.Context) error {
 		case deaf: // who answers there is another program
 			return errors.New("cannot listen on " + r.Listen)
 		}
-		return errors.Join(oncrpc.Ping(ctx, r.Listen, program, version), server.checkVolumes(ctx), server.host.Check(ctx))
+		return errors.Join(oncrpc.Ping(ctx, r.Listen, program, version), server.checkVolumes(ctx))
 	}
 }
 

@@ -107,16 +107,6 @@ func TestAGatewayLeavesALongSilentClientToTheMasters(t *testing.T) {
 	p.on(p.file, writeOp(p.lock, 0, fileSync, "back"), ok)
 }
 
-func TestASilentClientIsNotKeptUnderAnOlderLeader(t *testing.T) {
-	s := newSetting(t)
-	s.silentHolder()
-	s.here.c.Downgrade()
-	s.eventually("its locks are released", func() bool {
-		s.server.host.Tick()
-		return len(s.tenants()) == 0
-	})
-}
-
 func TestASilentClientWithoutOpenFilesIsForgotten(t *testing.T) {
 	s := newSetting(t)
 	s.client("idle", 0)

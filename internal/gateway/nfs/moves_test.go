@@ -408,17 +408,6 @@ func TestAClientThatWasStartedAnewHasNothingAtTheNextGateway(t *testing.T) {
 	})
 }
 
-func TestClientsWaitForALeaderThatKnowsTenants(t *testing.T) {
-	s := newSetting(t)
-	if err := s.server.host.Check(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if s.here.c.Downgrade(); !errors.Is(s.server.host.Check(t.Context()), ashlar.Version) {
-		t.Error("the gateway would take addresses")
-	}
-	s.dial(0).ask(exchange("one", "first life", 0)).want(42, errDelay)
-}
-
 func TestAReadThatWaitsHoldsUpNoMove(t *testing.T) {
 	s := newSetting(t)
 	p := s.client("one", 0)

@@ -9,7 +9,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -92,7 +91,7 @@ func (t *exports) containing(ctx context.Context, from netip.AddrPort, p place) 
 		return x, nil
 	}
 	x, err := t.findContaining(ctx, from, p)
-	if err != nil && !follow.Gone(err) && !masterconn.OldLeader(err) {
+	if err != nil && !follow.Gone(err) {
 		return nil, err
 	}
 	cache.mu.Lock()

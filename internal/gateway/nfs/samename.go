@@ -3,8 +3,6 @@ package nfs
 import (
 	"strings"
 	"time"
-
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 )
 
 // An NFS 4 client names itself, and Linux derives that name from its host name. To a server, a second machine
@@ -42,8 +40,5 @@ func (c *compound) noteMachine(l *lives, x *caller) status {
 	if !moved && !displaces {
 		return ok
 	}
-	if err := l.tenant.Relabel(c.ctx, c.label(), displaces); !masterconn.OldLeader(err) {
-		return c.statusOf(err)
-	}
-	return ok
+	return c.statusOf(l.tenant.Relabel(c.ctx, c.label(), displaces))
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -25,12 +24,8 @@ const farewell = time.Second
 func (c *request) visit(who host.Who) (*host.Tenant, status) {
 	who.At, who.From, who.Epoch = c.call.Conn.Local.Addr(), c.call.Conn.Remote.Addr(), c.call.Conn.Epoch
 	t, err := c.s.host.Enter(c.ctx, who)
-	switch {
-	case errors.Is(err, ashlar.NotExist):
+	if errors.Is(err, ashlar.NotExist) {
 		return nil, errStaleClientID
-	case masterconn.OldLeader(err):
-		c.s.log.Warn("nfs: cannot serve clients, because the masters run an older release; upgrade the masters", "err", masterconn.ErrOldLeader)
-		return nil, errDelay
 	}
 	return t, c.statusOf(err)
 }

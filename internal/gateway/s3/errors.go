@@ -6,7 +6,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3err"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/bucket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -78,8 +77,6 @@ func (r *request) explain(err error) *s3err.Error {
 		return s3err.NoSuchVersion.New("The specified version does not exist.").With("Key", r.key).With("VersionId", r.query.Get("versionId"))
 	case isMissing(err, wire.SubjectUpload):
 		return noSuchUpload(r.query.Get("uploadId"))
-	case masterconn.OldLeader(err):
-		return s3err.ServiceUnavailable.New("The leading master runs an older release that does not support S3. Upgrade the masters.")
 	case isTemporary(err):
 		return errUnavailable
 	}

@@ -2,7 +2,6 @@ package adminconn
 
 import (
 	"context"
-	"errors"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -39,13 +38,11 @@ func (c *Conn) PutDocuments(ctx context.Context, docs ...ashlar.Document) error 
 }
 
 // WatchDocumentNames is like WatchDocuments, but also reports which documents have changed. The list
-// is empty after a long wait. The names are unknown under an older leader, and to a key that does not administer.
+// is empty after a long wait. Only an administrator gets the names.
 func (c *Conn) WatchDocumentNames(ctx context.Context, prefix string, revision uint64) (*wire.DocumentNames, error) {
 	if ring := c.opts.Ring; ring == nil || ring.Credential() == nil || ring.Credential().Holder.Administers() {
 		r := new(wire.DocumentNames)
-		if err := c.route.Do(ctx, &wire.WatchDocumentNames{Prefix: prefix, Revision: revision}, r); !errors.Is(err, ashlar.Unsupported) {
-			return r, err
-		}
+		return r, c.route.Do(ctx, &wire.WatchDocumentNames{Prefix: prefix, Revision: revision}, r)
 	}
 	revision, err := c.WatchDocuments(ctx, prefix, revision)
 	return &wire.DocumentNames{Revision: revision, All: true}, err

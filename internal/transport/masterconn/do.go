@@ -4,28 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// ErrOldLeader is what people are told of an error that is OldLeader.
-var ErrOldLeader error = ashlar.E("", ashlar.Version, "", errors.New("the leading master runs an older release that does not support this request; upgrade the masters"))
-
-// OldLeader tells whether an error is that of a leader whose release does not know an operation.
-func OldLeader(err error) bool {
-	return errors.Is(err, ashlar.Corrupt) && strings.Contains(err.Error(), "unknown message")
-}
-
-// ExplainOldLeader turns an error that matches [OldLeader] into ashlar.Unsupported. It returns other errors unchanged.
-func ExplainOldLeader(err error) error {
-	if OldLeader(err) {
-		return ashlar.E("", ashlar.Unsupported, "", errors.New("the leading master runs an older release that lacks this operation"))
-	}
-	return err
-}
 
 // operation is one call of Do.
 type operation struct {

@@ -49,8 +49,7 @@ type view struct {
 	doubts bool       // somebody is asking; guarded by Leader.mu
 	holds  clock.Time // until then nobody asks again; likewise
 
-	noPreconditions atomic.Bool                       // the leader's release lacks wire.Precondition
-	position        atomic.Pointer[wire.Precondition] // from the last refusal, see wire.UsesPosition
+	position atomic.Pointer[wire.Precondition] // from the last refusal, see wire.UsesPosition
 }
 
 // NewLeader returns a Leader that asks the given masters first.

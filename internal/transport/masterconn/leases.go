@@ -2,7 +2,6 @@ package masterconn
 
 import (
 	"context"
-	"errors"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -49,18 +48,9 @@ func (c *Conn) recall(r wire.Recall, moving []wire.Moving) {
 func (c *Conn) watchSession(ctx context.Context, id ashlar.SessionID) {
 	var term, after uint64
 	b := newBackoff()
-	released := false // this leader does not know WatchRecalls
 	for ctx.Err() == nil {
 		var r wire.Recalls
-		var err error
-		if ask := (wire.WatchLeases{Session: id, After: after}); released {
-			err = c.leader.Call(ctx, &ask, &r.LeaseRecalls)
-		} else if err = c.leader.Call(ctx, &wire.WatchRecalls{WatchLeases: ask}, &r); errors.Is(err, ashlar.Unsupported) {
-			released = true
-			continue
-		}
-		if err != nil {
-			released = false // the next may
+		if err := c.leader.Call(ctx, &wire.WatchRecalls{WatchLeases: wire.WatchLeases{Session: id, After: after}}, &r); err != nil {
 			// Whether the session is lost is for its renewal to find out.
 			c.kick()
 			if !b.Wait(ctx, c.clock) {

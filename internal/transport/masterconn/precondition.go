@@ -34,19 +34,16 @@ func (c *Conn) send(ctx context.Context, v *view, m *wire.Operation, reply wire.
 	} else if known := v.position.Load(); known != nil && ctx.Err() == nil { // it must predate a cancellation
 		version = *known
 	}
-	for !v.noPreconditions.Load() {
+	for {
 		conditional := *m
 		conditional.If = new(version)
 		err := c.leader.attempt(ctx, v, &conditional, reply)
-		if current, ok := wire.AsPreconditionFailed(err); ok && ctx.Err() == nil {
-			if version = current; byPosition {
-				v.position.Store(new(current))
-			}
-		} else if OldLeader(err) {
-			v.noPreconditions.Store(true)
-		} else {
+		current, ok := wire.AsPreconditionFailed(err)
+		if !ok || ctx.Err() != nil {
 			return err
 		}
+		if version = current; byPosition {
+			v.position.Store(new(current))
+		}
 	}
-	return c.leader.attempt(ctx, v, m, reply)
 }

@@ -1,7 +1,6 @@
 package masterconn
 
 import (
-	"errors"
 	"sync/atomic"
 	"testing"
 
@@ -10,13 +9,12 @@ import (
 )
 
 // I-7
-func TestATruncationNamesTheVersionUnlessTheLeaderIsOld(t *testing.T) {
+func TestATruncationNamesTheVersion(t *testing.T) {
 	current := wire.Precondition{Inode: 7, Version: 3}
 	for name, c := range map[string]struct {
 		known    wire.Precondition
-		old      bool
 		attempts int64 // for two truncations
-	}{"cached": {current, false, 2}, "not cached": {attempts: 4}, "old leader": {current, true, 3}} {
+	}{"cached": {current, 2}, "not cached": {attempts: 4}} {
 		t.Run(name, func(t *testing.T) {
 			f := newFakes(t, 1)
 			f.elect(0)
@@ -24,11 +22,9 @@ func TestATruncationNamesTheVersionUnlessTheLeaderIsOld(t *testing.T) {
 			f.nodes[0].serve.Store(new(func(m wire.Message) (wire.Message, error) {
 				attempts.Add(1)
 				switch p := m.(*wire.Operation).If; {
-				case c.old && p != nil:
-					return nil, ashlar.E("decode", ashlar.Corrupt, "", errors.New("unknown message kind 1490"))
-				case !c.old && p == nil:
+				case p == nil:
 					t.Error("the truncation has no precondition")
-				case !c.old && *p != current:
+				case *p != current:
 					return nil, wire.PreconditionFailed(current)
 				}
 				return &wire.Entry{}, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -49,7 +48,7 @@ func (b *Bucket) Delete(ctx context.Context, m wire.DeleteObject) (*wire.BucketO
 // Expire deletes a version or an upload for a lifecycle rule.
 func (b *Bucket) Expire(ctx context.Context, m wire.ExpireObject) error {
 	m.BucketRef = b.ref
-	return masterconn.ExplainOldLeader(b.s.do(ctx, b.cred, &m, nil))
+	return b.s.do(ctx, b.cred, &m, nil)
 }
 
 // Set changes the tags or the lock of a version.

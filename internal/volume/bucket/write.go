@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -62,9 +61,6 @@ func (b *Bucket) stageFiles(dir string, m *wire.StageFiles) ([]*file, error) {
 	m.BucketRef = b.ref
 	var r wire.StagedFilesIn
 	err := b.s.do(b.s.ctx, b.cred, &wire.StageFilesIn{StageFiles: *m, Directory: dir}, &r)
-	if masterconn.OldLeader(err) {
-		err = b.s.do(b.s.ctx, b.cred, m, &r.StagedFiles)
-	}
 	if err != nil {
 		if b.s.ctx.Err() != nil {
 			err = ashlar.E("stage files", ashlar.NoSession, "", err)

@@ -9,7 +9,6 @@ package intent
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -64,7 +62,6 @@ type Log struct {
 
 	storing sync.Mutex       // held while the record is changed
 	record  wire.ImageWriter // as last stored; guarded by storing
-	refused bool             // the cluster does not store records yet; guarded by storing
 
 	syncing chan struct{}         // full during a sync, so that no other sync succeeds before its loss is noted
 	failure atomic.Pointer[error] // the last loss or I/O error of a sync, even if it was reported
@@ -87,7 +84,7 @@ type Log struct {
 // Open reads the record of an image. The Log ends with the device.
 func Open(ctx context.Context, o Options) (*Log, error) {
 	l := &Log{o: o, id: cmp.Or(o.ID, rand.Uint64()), syncing: make(chan struct{}, 1), writes: new(sync.WaitGroup)}
-	if err := o.Do(ctx, &wire.GetImageWriter{Inode: o.Inode}, &l.record); err != nil && !unsupported(err) {
+	if err := o.Do(ctx, &wire.GetImageWriter{Inode: o.Inode}, &l.record); err != nil {
 		return nil, err
 	}
 	if l.record.Boot != 0 && l.record.Boot != o.Boot { // no program that made those writes can use this owner
@@ -101,10 +98,6 @@ func Open(ctx context.Context, o Options) (*Log, error) {
 	}()
 	go l.maintain()
 	return l, nil
-}
-
-func unsupported(err error) bool {
-	return errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported)
 }
 
 func (l *Log) deviceEnded() bool {
@@ -206,10 +199,10 @@ func (l *Log) store(r wire.ImageWriter) error {
 		return ashlar.E("record the writer of an image", ashlar.Canceled, "", nil)
 	}
 	err := l.o.Do(context.Background(), &wire.SetImageWriter{Inode: l.o.Inode, Writer: r}, &wire.Empty{})
-	if err != nil && !unsupported(err) {
+	if err != nil {
 		return err
 	}
-	l.record, l.refused = r, err != nil
+	l.record = r
 	return nil
 }
 

@@ -22,7 +22,6 @@ type cluster struct {
 	record      wire.ImageWriter
 	stores      int
 	epoch, loss ashlar.Epoch
-	unfinished  bool // the upgrade
 }
 
 func (c *cluster) do(_ context.Context, body, reply wire.Message) error {
@@ -36,9 +35,6 @@ func (c *cluster) do(_ context.Context, body, reply wire.Message) error {
 	case *wire.GetImageWriter:
 		*reply.(*wire.ImageWriter) = c.record
 	case *wire.SetImageWriter:
-		if c.unfinished {
-			return ashlar.Unsupported
-		}
 		c.record = m.Writer
 		c.stores++
 	}
@@ -174,13 +170,6 @@ func TestTheNextOwnerReportsExactlyTheLossesThatNobodyHasReceived(t *testing.T) 
 		}, nil},
 		{"a writer before a reboot", func(c *cluster, _ *owner) { c.open(2, false).write(1).crash(); c.losePower() }, nil},
 		{"a gateway before a reboot", func(c *cluster, _ *owner) { c.open(2, true).write(1).crash(); c.losePower() }, ErrInherited},
-		{"an upgrade that is finished under load", func(c *cluster, o *owner) {
-			c.change(func() { c.unfinished = true })
-			o.write(1)
-			c.change(func() { c.unfinished = false })
-			o.write(20)
-			c.losePower()
-		}, ErrInherited},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

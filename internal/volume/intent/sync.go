@@ -159,11 +159,6 @@ func (l *Log) maintain() {
 		} else if needsSync := inherited || covered && unsynced; !needsSync || l.sync(l.ctx, implicit) == nil {
 			_ = l.clear()
 		}
-		l.storing.Lock()
-		if l.refused && !idle { // the administrator may have finished the upgrade
-			_ = l.store(l.record)
-		}
-		l.storing.Unlock()
 	}
 }
 

@@ -98,9 +98,6 @@ func (s *Store) syncGroup(ctx context.Context, ref *Ref, was unsyncedGroup, sent
 func (s *Store) LastLoss(ctx context.Context, id ashlar.PGID) (ashlar.Epoch, error) {
 	q := &lossRequest{store: s}
 	err := s.run(ctx, new(Ref), id, q)
-	if errors.Is(err, ashlar.Unsupported) { // an older release does not record losses
-		return 0, nil
-	}
 	return q.reply.Epoch, err
 }
 

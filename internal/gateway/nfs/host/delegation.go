@@ -6,7 +6,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -17,7 +16,7 @@ func (t *Tenant) Delegate(ctx context.Context, n wire.Note, parent ashlar.Inode,
 		return false, nil
 	}
 	err = t.ask(ctx, &wire.Delegate{Note: n, Parent: parent, Name: name}, nil)
-	if errors.Is(err, ashlar.Busy) || errors.Is(err, ashlar.Stale) || masterconn.OldLeader(err) {
+	if errors.Is(err, ashlar.Busy) || errors.Is(err, ashlar.Stale) {
 		return false, nil
 	}
 	return err == nil, err
@@ -39,10 +38,7 @@ func (h *Host) opensForWriting(m *term, ino ashlar.Inode) bool {
 
 // RecallDelegations returns nil when a file has no delegations, and otherwise wire.ErrDelegated.
 func (t *Tenant) RecallDelegations(ctx context.Context, ino ashlar.Inode) error {
-	if err := t.ask(ctx, &wire.RecallDelegations{Inode: ino}, nil); !masterconn.OldLeader(err) {
-		return err
-	}
-	return nil
+	return t.ask(ctx, &wire.RecallDelegations{Inode: ino}, nil)
 }
 
 // WatchRecalls calls recall for each delegation that the masters recall, until ctx ends. It calls
@@ -50,8 +46,8 @@ func (t *Tenant) RecallDelegations(ctx context.Context, ino ashlar.Inode) error 
 func (h *Host) WatchRecalls(ctx context.Context, recall func(t *Tenant, key uint64), setOff func(bool)) {
 	for off := false; ctx.Err() == nil; {
 		r, err := h.nextRecalls(ctx, off)
-		if now := r.Off || masterconn.OldLeader(err); now != off && (now || err == nil) {
-			off = now
+		if err == nil && r.Off != off {
+			off = r.Off
 			setOff(off)
 		}
 		for _, d := range r.List {

@@ -114,15 +114,6 @@ func New(m masterconn.Sessions, log *slog.Logger) *Host {
 // Epoch is to be noted of a connection when it is made.
 func (h *Host) Epoch() uint64 { return h.epoch.Load() }
 
-// Check fails while the leader knows no tenants: gateways of its release serve clients better. That it does not answer is
-// no fault of this host.
-func (h *Host) Check(ctx context.Context) error {
-	if masterconn.OldLeader(h.masters.DoIn(ctx, h.masters.Session(), ashlar.Cred{Checked: true}, &wire.FindTenant{}, &wire.Tenant{})) {
-		return masterconn.ErrOldLeader
-	}
-	return nil
-}
-
 // term returns the present one, once its lease holds (I-6).
 func (h *Host) term(ctx context.Context) (*term, error) {
 	for h.masters.LeaseLeft() <= 0 {

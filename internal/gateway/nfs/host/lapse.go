@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -69,7 +68,7 @@ func (t *Tenant) recordLapse(lapsed bool) {
 		case err == nil && !lapsed:
 			t.lapsed, t.revived, t.idle = false, true, 0
 		case err == nil:
-		case errors.Is(err, ashlar.Fenced), lapsed && masterconn.OldLeader(err): // that leader would never release its locks
+		case errors.Is(err, ashlar.Fenced):
 			t.depart(expire)
 		default: // the next turn voids whatever the masters have recorded
 			t.depart(handOver)

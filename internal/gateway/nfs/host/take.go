@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -185,9 +184,7 @@ func (h *Host) take(m *term, who *Who) (*Tenant, error) {
 			continue
 		}
 		take := wire.TakeTenant{At: at, Name: who.Name, Label: who.Label, Keep: who.Keep}
-		if err = h.ask(m.ctx, m, &wire.AdoptTenant{TakeTenant: take}, &r); masterconn.OldLeader(err) {
-			err = h.ask(m.ctx, m, &take, &r)
-		}
+		err = h.ask(m.ctx, m, &wire.AdoptTenant{TakeTenant: take}, &r)
 		if errors.Is(err, ashlar.Busy) {
 			continue
 		} else if err != nil {

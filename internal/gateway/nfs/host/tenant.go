@@ -129,7 +129,7 @@ func Unsure(err error) bool {
 	case ashlar.NoSession, ashlar.OutcomeUnknown, ashlar.Fenced:
 		return true
 	}
-	return errors.Is(err, ErrMoved) || masterconn.OldLeader(err)
+	return errors.Is(err, ErrMoved)
 }
 
 // Clear gives up all that the tenant has: its client was started anew. No other call may be using any of it.
