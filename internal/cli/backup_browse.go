@@ -48,8 +48,8 @@ func newBackupLsCmd(g *global) *cobra.Command {
 			if err == nil {
 				rd, err = r.Read(c.Context(), o.id, repository.ReadOptions{Identities: keys})
 			}
-			if e, inConsole := g.environment.(*consoleEnv); inConsole && repository.IsWrongKey(err) {
-				e.out.RejectKey()
+			if repository.IsWrongKey(err) {
+				g.rejectKey()
 			}
 			if err != nil {
 				return err

@@ -340,9 +340,8 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 				return err
 			}
 		}
-		_, inTerminal := g.environment.(terminalEnv)
 		// Only a node of the job knows that the job cannot reach its store.
-		if keyErr = tryChangedStore(c.Context(), a, s, &old, secret); store.IsWrongKey(keyErr) || keyErr != nil && !inTerminal && len(s.Nodes) == 0 {
+		if keyErr = tryChangedStore(c.Context(), a, s, &old, secret); store.IsWrongKey(keyErr) || keyErr != nil && g.inConsole() && len(s.Nodes) == 0 {
 			return fmt.Errorf("cannot change backup job %s: %w", name, keyErr)
 		}
 		return nil

@@ -146,7 +146,7 @@ const restoreMemory = 432 << 20
 
 // limitRestoreMemory does nothing in the console, whose process is a node.
 func (g *global) limitRestoreMemory() {
-	if _, inTerminal := g.environment.(terminalEnv); inTerminal && os.Getenv("GOMEMLIMIT") == "" {
+	if !g.inConsole() && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(restoreMemory)
 	}
 }

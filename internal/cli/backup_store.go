@@ -59,10 +59,10 @@ func (o *storeOptions) read(g *global, location string) (c store.Config, secret 
 	if c.Authorities, err = g.readAuthorities(o.caFile); err != nil {
 		return c, "", err
 	}
-	switch _, inTerminal := g.environment.(terminalEnv); {
-	case !inTerminal && !c.IsS3() && !isConsoleStore(location):
+	switch {
+	case g.inConsole() && !c.IsS3() && !isConsoleStore(location):
 		return c, "", usagef("the console accepts only the stores s3://BUCKET/PREFIX and %s/NAME: for another directory, run the command in a terminal", consoleStores)
-	case inTerminal && c.IsS3():
+	case !g.inConsole() && c.IsS3():
 		c.AccessKey = cmp.Or(c.AccessKey, os.Getenv("AWS_ACCESS_KEY_ID"))
 		c.Region = cmp.Or(c.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	}
@@ -79,8 +79,7 @@ func (o *storeOptions) readSecretKey(g *global) (string, error) {
 
 // sessionToken returns the token of temporary credentials, unless the environment has it for another access key.
 func (g *global) sessionToken(accessKey string) string {
-	_, inTerminal := g.environment.(terminalEnv)
-	if owner := strings.TrimSpace(os.Getenv("AWS_ACCESS_KEY_ID")); !inTerminal || owner != "" && owner != accessKey {
+	if owner := strings.TrimSpace(os.Getenv("AWS_ACCESS_KEY_ID")); g.inConsole() || owner != "" && owner != accessKey {
 		return ""
 	}
 	return os.Getenv("AWS_SESSION_TOKEN")

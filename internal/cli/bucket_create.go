@@ -280,7 +280,7 @@ func removeBucket(ctx context.Context, g *global, a *admin.Conn, b *admin.Bucket
 	}
 	total, progress := entries(b), &bar{}
 	err := a.RemoveBucket(ctx, &b.Bucket, admin.RemoveBucketOptions{KeepFiles: true, Purge: force, Progress: func(remaining *admin.BucketInfo) {
-		if progress.t == nil {
+		if !progress.drawn() {
 			progress = newBar(g, "deleting versions and uploads", total, false)
 		}
 		progress.set(total-min(total, entries(remaining)), total)

@@ -118,7 +118,7 @@ func sourceOf(command string, f console.Field) choiceSource {
 func (cc consoleCommands) Offers(ctx context.Context, call console.Call) map[string]console.Offer {
 	l := &choiceLookup{Call: call, g: newConsoleGlobal(cc.n, call, &console.Output{}), c: &cobra.Command{}}
 	l.c.SetContext(ctx)
-	command, out := offered()[call.Name], map[string]console.Offer{}
+	command, out := cc.offered()[call.Name], map[string]console.Offer{}
 	for _, f := range slices.Concat(command.Args, command.Flags) {
 		if s := sourceOf(call.Name, f); s != nil {
 			out[f.Name] = s(l)

@@ -37,12 +37,12 @@ func canceled(ctx context.Context) context.Context {
 
 // Current returns the values that need no session.
 func (m *madeUp) Current(ctx context.Context, call console.Call) map[string]string {
-	return consoleCommands{madeUpNode{madeUp: m}}.Current(canceled(ctx), call)
+	return newConsoleCommands(madeUpNode{madeUp: m}, newRootCmd).Current(canceled(ctx), call)
 }
 
 // Tasks returns tasks whose forms lack the values that need a session.
 func (m *madeUp) Tasks() []*console.Task {
-	all := consoleCommands{madeUpNode{madeUp: m}}.Tasks()
+	all := newConsoleCommands(madeUpNode{madeUp: m}, newRootCmd).Tasks()
 	for _, t := range all {
 		ask := t.Ask
 		t.Ask = func(ctx context.Context, r *console.Request) (*console.Questions, error) {
@@ -100,7 +100,7 @@ func TestAnEditFormSendsOnlyTheChangedFields(t *testing.T) {
 				call.Flags[name] = strings.Split(value, "\n")
 			}
 		}
-		got, err := consoleCommands{}.Text(call)
+		got, err := newConsoleCommands(nil, newRootCmd).Text(call)
 		if err != nil {
 			got = err.Error()
 		}

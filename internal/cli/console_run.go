@@ -18,15 +18,22 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
-// consoleCommands implements console.Commands by offers.
-type consoleCommands struct{ n consoleNode }
+// consoleCommands implements console.Commands for the commands that the table offers lists.
+type consoleCommands struct {
+	n       consoleNode
+	newRoot func(*global) *cobra.Command
+	offered func() map[string]*console.Command
+}
 
-func (consoleCommands) List() map[string]*console.Command { return offered() }
+// newConsoleCommands returns the commands of a node's console. newRoot builds the command tree.
+func newConsoleCommands(n consoleNode, newRoot func(*global) *cobra.Command) consoleCommands {
+	return consoleCommands{n, newRoot, sync.OnceValue(func() map[string]*console.Command { return describeOffers(newRoot) })}
+}
 
-var offered = sync.OnceValue(describeOffers)
+func (cc consoleCommands) List() map[string]*console.Command { return cc.offered() }
 
-func describeOffers() map[string]*console.Command {
-	root, all := newRootCmd(newConsoleGlobal(nil, console.Call{}, &console.Output{})), map[string]*console.Command{}
+func describeOffers(newRoot func(*global) *cobra.Command) map[string]*console.Command {
+	root, all := newRoot(newConsoleGlobal(nil, console.Call{}, &console.Output{})), map[string]*console.Command{}
 	for name, o := range offers {
 		c, _, _ := root.Find(strings.Fields(name)) // a test finds all
 		long, _, _ := strings.Cut(c.Long, "\n\n"+exits())
@@ -109,7 +116,7 @@ func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*glob
 		return nil, nil, usagef("the command %s is not available in the console", call.Name)
 	}
 	g := newConsoleGlobal(cc.n, call, out)
-	c, _, err := newRootCmd(g).Find(strings.Fields(call.Name))
+	c, _, err := cc.newRoot(g).Find(strings.Fields(call.Name))
 	if err != nil {
 		return nil, nil, err
 	}

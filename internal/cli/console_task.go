@@ -93,15 +93,7 @@ func (t *task) run(title, command string, args []string, flags ...string) *conso
 // has created the object, and never for an object that existed. If the command is a step of a task, and that
 // step, a later step or Plan.Finish fails, the console runs these commands in reverse order.
 func (g *global) onUndo(command string, args []string, flags ...string) {
-	if e, ok := g.environment.(*consoleEnv); ok {
-		e.out.OnUndo(callOf(command, args, flags...))
-	}
-}
-
-// inConsole reports whether a node runs the command for its console.
-func (g *global) inConsole() bool {
-	_, ok := g.environment.(*consoleEnv)
-	return ok
+	g.recordUndo(callOf(command, args, flags...))
 }
 
 // onUndoMkdir is onUndo for a directory. The directory stays if it has gained a file meanwhile.

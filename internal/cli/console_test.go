@@ -33,6 +33,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+func offered() map[string]*console.Command { return newConsoleCommands(nil, newRootCmd).List() }
+
 // notOffered has, by the reason, the commands (with all below them) and flags that the console has not.
 var notOffered = map[string][]string{
 	"uses the files, devices or programs of a machine": {
@@ -135,7 +137,7 @@ func TestConsoleCommandsLeaveFilesAlone(t *testing.T) {
 		{console.Call{Name: "image own", Args: []string{"main:/private", "n1"}}, "does not show information about files"},
 		{console.Call{Name: "image info", Args: []string{"main:/private"}}, "does not show information about files"},
 	} {
-		if err := (consoleCommands{}).Run(t.Context(), c.call, &console.Output{}); err == nil || !strings.Contains(err.Error(), c.want) {
+		if err := newConsoleCommands(nil, newRootCmd).Run(t.Context(), c.call, &console.Output{}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v, want %q", c.call, err, c.want)
 		}
 	}
@@ -149,7 +151,7 @@ func TestConsoleReadsOnlyWhatCameWithTheForm(t *testing.T) {
 	}
 	refused := func(call console.Call, want string) {
 		t.Helper()
-		err := (consoleCommands{}).Run(t.Context(), call, &console.Output{})
+		err := newConsoleCommands(nil, newRootCmd).Run(t.Context(), call, &console.Output{})
 		if said := fmt.Sprint(err); !strings.Contains(said, want) || strings.Contains(said, "of-the-node") || strings.Contains(said, secret) {
 			t.Errorf("%s %q: %v, want %q", call.Name, call.Files, err, want)
 		}
@@ -218,7 +220,7 @@ func makeUp(nodes, disks int, word string) *madeUp {
 		st.Groups = append(st.Groups, g)
 	}
 	b, _ := json.Marshal(st)
-	return &madeUp{consoleCommands: consoleCommands{offlineNode{}}, status: b, word: word}
+	return &madeUp{consoleCommands: newConsoleCommands(offlineNode{}, newRootCmd), status: b, word: word}
 }
 
 func (m *madeUp) Ask(_ context.Context, _ string, _, reply wire.Message) (err error) {

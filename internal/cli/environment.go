@@ -45,6 +45,13 @@ type environment interface {
 	// writeProgram installs a gateway's program in a directory, unless the program exists.
 	writeProgram(dir string, p address.Program) error
 
+	// inConsole reports whether a node runs the command for its console.
+	inConsole() bool
+	// recordUndo passes the console a call that removes an object which the command has created.
+	recordUndo(console.Call)
+	// rejectKey makes the console ask for the key of a backup again.
+	rejectKey()
+
 	// printTable adds a table to the command's output.
 	printTable(*table.Table)
 	// browses passes a listed file to the console's file browser. If it returns false, the command prints the file.

@@ -137,6 +137,12 @@ func (e *consoleEnv) writeProgram(_ string, p address.Program) error {
 	return nil
 }
 
+func (*consoleEnv) inConsole() bool { return true }
+
+func (e *consoleEnv) recordUndo(call console.Call) { e.out.OnUndo(call) }
+
+func (e *consoleEnv) rejectKey() { e.out.RejectKey() }
+
 func (e *consoleEnv) printTable(t *table.Table) { e.out.Table(t) }
 
 func (e *consoleEnv) browses(f console.File) bool {

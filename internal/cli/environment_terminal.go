@@ -152,6 +152,12 @@ func (e terminalEnv) writeProgram(dir string, p address.Program) error {
 	return nil
 }
 
+func (terminalEnv) inConsole() bool { return false }
+
+func (terminalEnv) recordUndo(console.Call) {}
+
+func (terminalEnv) rejectKey() {}
+
 func (e terminalEnv) printTable(t *table.Table) { writeTable(e.g.Out, t) }
 
 func (terminalEnv) browses(console.File) bool { return false }

@@ -22,7 +22,7 @@ func eachFlag(visit func(command string, f *pflag.Flag)) {
 			walk(sub)
 		}
 	}
-	walk(newRootCmd(newConsoleGlobal(nil, console.Call{}, &console.Output{})))
+	walk(newRootCmd(newGlobal(stdio{})))
 }
 
 func TestEveryFlagRefusesAnEmptyValueUnlessListed(t *testing.T) {
@@ -110,7 +110,7 @@ func TestAnEmptyRestrictionIsAUsageError(t *testing.T) {
 	}
 	for _, typed := range []string{`""`, " "} {
 		call := console.Call{Name: "share add", Args: []string{"s", "main:/"}, Flags: map[string][]string{"users": {typed}}}
-		if _, err := (consoleCommands{}).Text(call); err == nil || !strings.Contains(err.Error(), "is empty") {
+		if _, err := newConsoleCommands(nil, newRootCmd).Text(call); err == nil || !strings.Contains(err.Error(), "is empty") {
 			t.Errorf("the console takes --users %s: %v", typed, err)
 		}
 	}

@@ -62,7 +62,7 @@ func runCp(ctx context.Context, g *global, o copytree.Options, from []string, to
 	return g.files(ctx, func(f *files) error {
 		var paths []copytree.Path
 		for _, arg := range append([]string{to}, from...) {
-			p, err := f.copyPath(ctx, arg)
+			p, err := copyPath(ctx, f, arg)
 			if err != nil {
 				return err
 			}
@@ -101,7 +101,7 @@ func (g *global) confirmCopy(ctx context.Context, from []string, to, usualVolume
 }
 
 // copyPath resolves an argument of `fs cp`.
-func (f *files) copyPath(ctx context.Context, arg string) (copytree.Path, error) {
+func copyPath(ctx context.Context, f *files, arg string) (copytree.Path, error) {
 	r, ok := parseRemote(arg)
 	if !ok {
 		return copytree.Local(arg), nil

@@ -16,7 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// drainLook is the pause between the checks whether a gateway has taken an image or an address.
+// drainLook is the pause between the checks whether a gateway has taken an address.
 const drainLook = 100 * time.Millisecond
 
 func newGatewayCmd(g *global) *cobra.Command {
@@ -202,6 +202,9 @@ to a gateway that receives 90% of its commands.
 	return c
 }
 
+// ownerPollEvery is the pause between the checks whether a gateway has taken an image.
+const ownerPollEvery = 100 * time.Millisecond
+
 func runImageOwn(ctx context.Context, g *global, s *client.Client, source, to string) error {
 	if err := s.SetImageOwner(ctx, source, to); err != nil {
 		return err
@@ -226,7 +229,7 @@ func runImageOwn(ctx context.Context, g *global, s *client.Client, source, to st
 			return nil
 		}
 		select {
-		case <-time.After(drainLook):
+		case <-time.After(ownerPollEvery):
 		case <-ctx.Done():
 			return hintf(failf(ashlar.Timeout, "timed out: gateway %s has not taken over %s yet", to, source),
 				"the gateway takes over the image when the gateway is reachable and a target serves the image; check `ashlar gateway list`")

@@ -130,7 +130,7 @@ func TestInspectFindsEveryKindOfDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, errs, code := run(t, "inspect", "-json", "-v", dir)
-	var res inspectResult
+	var res struct{ Totals inspect.Totals }
 	if err := json.Unmarshal([]byte(out), &res); err != nil || code != 0 || res.Totals.Files < len(bodies) || res.Totals.Damaged > 0 {
 		t.Errorf("status %d, %v\n%s\n%s", code, err, out, errs)
 	}

@@ -123,14 +123,21 @@ the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 	root.PersistentFlags().StringVar(&g.cluster, "cluster", "", "cluster to use: a client file, or master addresses as host:port,host:port")
 	root.PersistentFlags().BoolVar(&g.json, "json", false, "print the output as JSON (-json also works)")
 	root.AddCommand(
-		newServeCmd(g), newMountCmd(g), newDevCmd(g), newInstallCmd(g), newDoctorCmd(g),
-		newStatusCmd(g), newTopCmd(g), newMonitoringCmd(g), newAlertCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newScrubCmd(g), newLostCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newTrashCmd(g), newLockCmd(g),
-		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
+		newStatusCmd(g), newTopCmd(g), newMonitoringCmd(g), newWhyCmd(g), newEventsCmd(g), newUsageCmd(g),
+		newNodeCmd(g), newDiskCmd(g), newRepairCmd(g), newScrubCmd(g), newLostCmd(g),
+		newPoolCmd(g), newTierCmd(g),
+		newVolumeCmd(g), newQuotaCmd(g),
+		newFSCmd(g), newImageCmd(g), newSnapshotCmd(g), newTrashCmd(g), newLockCmd(g),
+		newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g),
+		newTargetCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g),
+		newShareCmd(g), newSMBCmd(g), newCtdbCmd(g),
+		newExportCmd(g), newBucketCmd(g),
+		newBackupCmd(g), newSendCmd(g), newReceiveCmd(g), newMetadataCmd(g),
+		newKeyCmd(g), newTrustCmd(g), newEncryptionCmd(g),
+		newAlertCmd(g), newConfigCmd(g), newConsoleCmd(g),
+		newVersionCmd(g), newUpgradeCmd(g), newManCmd(g),
 	)
-	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newBucketCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
-	root.AddCommand(newConfigCmd(g), newBackupCmd(g), newSendCmd(g), newReceiveCmd(g), newMetadataCmd(g), newUpgradeCmd(g), newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
-	root.AddCommand(newUsageCmd(g))
-	root.AddCommand(newEncryptionCmd(g), newCSICmd(g), newTierCmd(g))
+	root.AddCommand(linuxCommands(g)...)
 	checkFlagValues(root)
 	return root
 }

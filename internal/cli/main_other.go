@@ -13,14 +13,13 @@ import (
 
 // These commands need FUSE, the servers' access to disks, or Linux process control.
 
-func newServeCmd(*global) *cobra.Command    { return needsLinux("serve") }
-func newMountCmd(*global) *cobra.Command    { return needsLinux("mount") }
-func newDevCmd(*global) *cobra.Command      { return needsLinux("dev") }
-func newCSICmd(*global) *cobra.Command      { return needsLinux("csi") }
-func newInstallCmd(*global) *cobra.Command  { return needsLinux("install") }
-func newDoctorCmd(*global) *cobra.Command   { return needsLinux("doctor") }
-func newInspectCmd(*global) *cobra.Command  { return needsLinux("inspect") }
-func newNBDCmd(*global) *cobra.Command      { return needsLinux("nbd") }
+func linuxCommands(*global) (all []*cobra.Command) {
+	for _, name := range []string{"serve", "install", "doctor", "mount", "csi", "dev", "inspect", "nbd"} {
+		all = append(all, needsLinux(name))
+	}
+	return all
+}
+
 func newLockRunCmd(*global) *cobra.Command  { return needsLinux("run") }
 func newLockCTDBCmd(*global) *cobra.Command { return needsLinux("ctdb") }
 func newSMBJoinCmd(*global) *cobra.Command  { return needsLinux("join") }

@@ -88,6 +88,9 @@ func newBar(g *global, what string, total uint64, bytes bool) *bar {
 	return &bar{w: w, t: t}
 }
 
+// drawn reports whether the bar is on the screen.
+func (b *bar) drawn() bool { return b.t != nil }
+
 // set moves the bar.
 func (b *bar) set(done, total uint64) {
 	if b.t != nil {

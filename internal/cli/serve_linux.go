@@ -18,7 +18,8 @@ type serveOptions struct {
 	logLevel string
 }
 
-func newServeCmd(g *global) *cobra.Command {
+// newServeCmd returns `ashlar serve`. newRoot builds the commands that the node's console runs.
+func newServeCmd(g *global, newRoot func(*global) *cobra.Command) *cobra.Command {
 	var o serveOptions
 	c := &cobra.Command{
 		Use:   "serve",
@@ -36,7 +37,7 @@ or unknown, the node names it and does not start.
 		Example: `  ashlar serve --config /etc/ashlar/ashlar.toml
   ASHLAR_RACK=r2 ashlar serve --pprof 127.0.0.1:6060`,
 		Args: args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error { return runServe(c.Context(), g, o, overrides(c)) },
+		RunE: func(c *cobra.Command, _ []string) error { return runServe(c.Context(), g, o, overrides(c), newRoot) },
 	}
 	c.Flags().StringVar(&o.config, "config", config.DefaultServeFile, "path of the configuration file")
 	c.Flags().StringVar(&o.logLevel, "log-level", "info", "lowest level to log: debug, info, warn or error")
@@ -62,7 +63,7 @@ func overrides(c *cobra.Command) []config.Override {
 	return out
 }
 
-func runServe(ctx context.Context, g *global, o serveOptions, over []config.Override) error {
+func runServe(ctx context.Context, g *global, o serveOptions, over []config.Override, newRoot func(*global) *cobra.Command) error {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
 		return usagef("invalid --log-level %q: must be debug, info, warn or error", o.logLevel)
@@ -79,6 +80,6 @@ func runServe(ctx context.Context, g *global, o serveOptions, over []config.Over
 		Serve:    c,
 		Version:  thisVersion().Version,
 		Logger:   log,
-		Commands: func(n *node.Node) console.Commands { return consoleCommands{n} },
+		Commands: func(n *node.Node) console.Commands { return newConsoleCommands(n, newRoot) },
 	})
 }

@@ -46,7 +46,7 @@ func (l *tierLeader) Do(_ context.Context, req, reply wire.Message) (err error) 
 }
 
 type routedEnv struct {
-	terminalEnv
+	environment
 	route adminconn.Route
 }
 
@@ -59,7 +59,7 @@ func (l *tierLeader) expect(t *testing.T, line string, exit int, texts ...string
 	t.Helper()
 	var out bytes.Buffer
 	g := newGlobal(stdio{Out: &out, Err: &out})
-	g.environment = routedEnv{terminalEnv{g}, l}
+	g.environment = routedEnv{g.environment, l}
 	root := newRootCmd(g)
 	root.SetArgs(strings.Fields("tier " + line))
 	if got := report(g, root.ExecuteContext(t.Context())); got != exit {

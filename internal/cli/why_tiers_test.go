@@ -8,14 +8,15 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-func TestWhyAndDrainsDescribeShardSets(t *testing.T) {
-	e := &ashlar.Explanation{Tiers: []ashlar.TierWhy{{
-		Pool: "p", Lost: &ashlar.ShardLossWhy{Gone: 2},
-		Moves: []ashlar.MoveWhy{{Why: "room", Text: "add a disk"}, {Why: "drain", Text: "copying"}},
-	}}}
+func TestIfLostDescribesShardSets(t *testing.T) {
+	e := &ashlar.Explanation{Tiers: []ashlar.TierWhy{{Pool: "p", Lost: &ashlar.ShardLossWhy{Gone: 2}}}}
 	if got := shardsIfLost(e); !slices.Equal(got, []string{"2 shard sets of pool p would have too few intact shards: data would be lost"}) {
 		t.Errorf("the effects of the loss are %q", got)
 	}
+}
+
+func TestADrainNamesTheObstaclesOfShardSets(t *testing.T) {
+	e := &ashlar.Explanation{Tiers: []ashlar.TierWhy{{Pool: "p", Moves: []ashlar.MoveWhy{{Why: "room", Text: "add a disk"}, {Why: "drain", Text: "copying"}}}}}
 	if got := drainObstacles(e); !slices.Equal(got, []string{"pool p: add a disk"}) {
 		t.Errorf("the obstacles are %q", got)
 	}
