@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"github.com/ashlarfs/ashlar/internal/cli/command"
 )
 
 // These patterns recognize the flags for sizes and durations by their names and descriptions.
@@ -73,7 +75,7 @@ func TestCommandsParseSizesAndDurationsWithUnits(t *testing.T) {
 	accepts := func(line, size, duration string) (bool, string) {
 		var said strings.Builder
 		line = strings.NewReplacer("SIZE", size, "TIME", duration).Replace(line)
-		Main(t.Context(), append([]string{"ashlar", "--cluster", absent}, strings.Fields(line)...), stdio{Out: io.Discard, Err: &said})
+		Main(t.Context(), append([]string{"ashlar", "--cluster", absent}, strings.Fields(line)...), command.Stdio{Out: io.Discard, Err: &said})
 		return strings.Contains(said.String(), absent), said.String()
 	}
 	for _, line := range unitsReadByCommand {

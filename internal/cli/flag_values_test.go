@@ -9,6 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/cli/forms"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 )
 
@@ -22,7 +25,7 @@ func eachFlag(visit func(command string, f *pflag.Flag)) {
 			walk(sub)
 		}
 	}
-	walk(newRootCmd(newGlobal(stdio{})))
+	walk(NewRoot(command.NewInvocation(command.Stdio{})))
 }
 
 func TestEveryFlagRefusesAnEmptyValueUnlessListed(t *testing.T) {
@@ -33,11 +36,11 @@ func TestEveryFlagRefusesAnEmptyValueUnlessListed(t *testing.T) {
 		}
 	})
 	restricting := strings.Fields("allow cluster images listen option param portal role sec socket squash tls tls-cert tls-clients to users xprtsec")
-	for command, flags := range emptyAllowed {
+	for commandName, flags := range command.EmptyAllowed {
 		for flag := range strings.FieldsSeq(flags) {
-			listed = append(listed, command+" --"+flag)
-			if slices.Contains(restricting, flag) || command == "key create" && flag != "output" {
-				t.Errorf("%s --%s restricts access and must not be in emptyAllowed", command, flag)
+			listed = append(listed, commandName+" --"+flag)
+			if slices.Contains(restricting, flag) || commandName == "key create" && flag != "output" {
+				t.Errorf("%s --%s restricts access and must not be in emptyAllowed", commandName, flag)
 			}
 		}
 	}
@@ -50,18 +53,18 @@ func TestEveryFlagRefusesAnEmptyValueUnlessListed(t *testing.T) {
 
 func TestNoFlagDropsWhatFollowsALineBreak(t *testing.T) {
 	for _, value := range []string{"first\nlast", "first\r\nlast\r\n", "\nfirst\rlast"} {
-		eachFlag(func(command string, f *pflag.Flag) {
+		eachFlag(func(commandName string, f *pflag.Flag) {
 			err := f.Value.Set(value)
-			if volumePathFlags[command] == f.Name && strings.HasSuffix(value, "last") {
+			if command.VolumePathFlags[commandName] == f.Name && strings.HasSuffix(value, "last") {
 				if err != nil || f.Value.String() != value {
-					t.Errorf("%s --%s reads %q as %q: %v", command, f.Name, value, f.Value, err)
+					t.Errorf("%s --%s reads %q as %q: %v", commandName, f.Name, value, f.Value, err)
 				}
 			} else if f.Value.Type() != "stringSlice" {
 				if err == nil {
-					t.Errorf("%s --%s accepts %q", command, f.Name, value)
+					t.Errorf("%s --%s accepts %q", commandName, f.Name, value)
 				}
 			} else if got := f.Value.(pflag.SliceValue).GetSlice(); !slices.Equal(got, []string{"first", "last"}) {
-				t.Errorf("%s --%s reads %q as %q: %v", command, f.Name, value, got, err)
+				t.Errorf("%s --%s reads %q as %q: %v", commandName, f.Name, value, got, err)
 			}
 		})
 	}
@@ -103,14 +106,14 @@ func TestAnEmptyRestrictionIsAUsageError(t *testing.T) {
 		if line[0] != "--cluster" {
 			line = append(line, "--cluster", t.TempDir()+"/absent.toml")
 		}
-		code := Main(t.Context(), append([]string{"ashlar"}, line...), stdio{Out: io.Discard, Err: &said})
-		if code != exitUsage || !strings.Contains(said.String(), "shell variable") {
+		code := Main(t.Context(), append([]string{"ashlar"}, line...), command.Stdio{Out: io.Discard, Err: &said})
+		if code != exit.Usage || !strings.Contains(said.String(), "shell variable") {
 			t.Errorf("%q exits with %d: %s", line, code, &said)
 		}
 	}
 	for _, typed := range []string{`""`, " "} {
 		call := console.Call{Name: "share add", Args: []string{"s", "main:/"}, Flags: map[string][]string{"users": {typed}}}
-		if _, err := newConsoleCommands(nil, newRootCmd).Text(call); err == nil || !strings.Contains(err.Error(), "is empty") {
+		if _, err := forms.NewCommands(nil, NewRoot).Text(call); err == nil || !strings.Contains(err.Error(), "is empty") {
 			t.Errorf("the console takes --users %s: %v", typed, err)
 		}
 	}
@@ -120,7 +123,7 @@ func TestARepeatedShareOptionIsRefused(t *testing.T) {
 	var said strings.Builder
 	line := []string{"ashlar", "share", "add", "s", "main:/", "--option", "invalid users=bob", "--option", "InvalidUsers=eve",
 		"--cluster", t.TempDir() + "/absent.toml"}
-	if code := Main(t.Context(), line, stdio{Out: io.Discard, Err: &said}); code != exitUsage || !strings.Contains(said.String(), "given twice") {
+	if code := Main(t.Context(), line, command.Stdio{Out: io.Discard, Err: &said}); code != exit.Usage || !strings.Contains(said.String(), "given twice") {
 		t.Errorf("it exits with %d: %s", code, &said)
 	}
 }

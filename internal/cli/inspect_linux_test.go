@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -175,20 +174,6 @@ func TestInspectFindsEveryKindOfDamage(t *testing.T) {
 		check("a newer version", newer, inspect.Newer)
 		if err := os.WriteFile(name, whole, 0o644); err != nil {
 			t.Fatal(err)
-		}
-	}
-}
-
-func TestARebuildThatOmitsDataSaysSoAndFails(t *testing.T) {
-	for want, r := range map[string]rebuildResult{
-		"main/f":               {Scan: &inspect.Scan{}, Omitted: []*inspect.File{{Place: "main/f"}}},
-		"open chunks/00000001": {Scan: &inspect.Scan{Disks: []*inspect.Disk{{ListErrors: []string{"open chunks/00000001"}}}}},
-		"2 chunks of":          {Scan: &inspect.Scan{}, Detached: 2},
-	} {
-		var out bytes.Buffer
-		printRebuild(newGlobal(stdio{Out: &out, Err: &out}), r)
-		if err := rebuildVerdict(r, true); exitOf(err) != exitDamaged || !strings.Contains(out.String()+err.Error(), want) {
-			t.Errorf("want status 6 and %q, got %v and:\n%s", want, err, &out)
 		}
 	}
 }

@@ -6,6 +6,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/internal/cli/devcmd"
+	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/cli/imagecmd"
+	"github.com/ashlarfs/ashlar/internal/cli/inspectcmd"
+	"github.com/ashlarfs/ashlar/internal/cli/lockcmd"
+	"github.com/ashlarfs/ashlar/internal/cli/mountcmd"
+	"github.com/ashlarfs/ashlar/internal/cli/servercmd"
+	"github.com/ashlarfs/ashlar/internal/cli/versioncmd"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/node/watchdog"
 	"github.com/ashlarfs/ashlar/internal/tools/lockrun"
@@ -14,11 +23,11 @@ import (
 )
 
 // linuxCommands returns the commands that need FUSE, the servers' access to disks, or Linux process control.
-func linuxCommands(g *global) []*cobra.Command {
+func linuxCommands(inv *command.Invocation) []*cobra.Command {
 	return []*cobra.Command{
-		newServeCmd(g, newRootCmd), newInstallCmd(g), newDoctorCmd(g),
-		newMountCmd(g), newCSICmd(g),
-		newDevCmd(g), newInspectCmd(g), newNBDCmd(g),
+		servercmd.NewServe(inv, NewRoot), servercmd.NewInstall(inv), servercmd.NewDoctor(inv),
+		mountcmd.NewMount(inv), mountcmd.NewCSI(inv),
+		devcmd.NewDev(inv), inspectcmd.NewInspect(inv), imagecmd.NewNBD(inv),
 	}
 }
 
@@ -34,15 +43,15 @@ func runWatchdog() (status int, ok bool) {
 	case address.IsGuard():
 		err = address.RunGuard()
 	case lockrun.IsHolder():
-		if err = becomeLockHolder(); err == nil {
-			return Run(version), true
+		if err = lockcmd.BecomeLockHolder(); err == nil {
+			return Run(versioncmd.BuildVersion), true
 		}
 		fmt.Fprintln(os.Stderr, "ashlar:", err)
 	default:
 		return 0, false
 	}
 	if err != nil {
-		return exitFailed, true
+		return exit.Failed, true
 	}
-	return exitOK, true
+	return exit.OK, true
 }

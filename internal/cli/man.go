@@ -7,35 +7,39 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+
+	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/cli/versioncmd"
 )
 
-func newManCmd(g *global) *cobra.Command {
+func newManCmd(inv *command.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
 		Short: "generate the man pages",
 		Long: `Writes a man page for every public command into the directory DIR. The pages
 have the same text as the built-in help.
 
-` + exits(exitOK, exitFailed, exitUsage),
+` + exit.Help(exit.OK, exit.Failed, exit.Usage),
 		Example: `  ashlar man ./man
   ashlar man /usr/local/share/man/man1`,
-		Args: args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error { return runMan(g, c.Root(), a[0]) },
+		Args: command.Args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error { return runMan(inv, c.Root(), a[0]) },
 	}
 }
 
-func runMan(g *global, root *cobra.Command, dir string) error {
+func runMan(inv *command.Invocation, root *cobra.Command, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	root.DisableAutoGenTag = true
 	prepareForMan(root)
 	// They are of today, or of SOURCE_DATE_EPOCH.
-	h := &doc.GenManHeader{Section: "1", Source: "Ashlar " + thisVersion().Version, Manual: "Ashlar"}
+	h := &doc.GenManHeader{Section: "1", Source: "Ashlar " + versioncmd.Current().Version, Manual: "Ashlar"}
 	if err := doc.GenManTree(root, h, dir); err != nil {
 		return err
 	}
-	g.sayf("manual pages written to %s; try: man -l %s/ashlar.1", dir, dir)
+	inv.Sayf("manual pages written to %s; try: man -l %s/ashlar.1", dir, dir)
 	return nil
 }
 
@@ -45,7 +49,7 @@ func prepareForMan(c *cobra.Command) {
 	paragraphs := strings.Split(c.Long, "\n\n")
 	for i, p := range paragraphs {
 		if strings.HasPrefix(p, "  ") {
-			paragraphs[i] = indented(p)
+			paragraphs[i] = command.Indented(p)
 		} else if !strings.HasPrefix(p, "\t") { // a tab already starts a code block
 			paragraphs[i] = escapeMarkdown(p)
 		}
@@ -66,8 +70,3 @@ func escapeMarkdown(text string) string {
 	}
 	return strings.Join(parts, "`")
 }
-
-var lineRE = regexp.MustCompile("(?m)^.")
-
-// indented returns text with two spaces before each line.
-func indented(text string) string { return lineRE.ReplaceAllString(text, "  $0") }

@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/cli/command"
 )
 
 func TestManPagesKeepListsAndSpecialCharacters(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1766563200")
 	dir := t.TempDir()
-	if code := Main(context.Background(), []string{"ashlar", "man", dir}, stdio{In: os.Stdin, Out: io.Discard, Err: io.Discard}); code != 0 {
+	if code := Main(context.Background(), []string{"ashlar", "man", dir}, command.Stdio{In: os.Stdin, Out: io.Discard, Err: io.Discard}); code != 0 {
 		t.Fatalf("ashlar man ends with %d", code)
 	}
 	for page, want := range map[string]string{

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
@@ -103,7 +104,7 @@ func checkCommand(root *cobra.Command, command string) error {
 }
 
 func commandTree() *cobra.Command {
-	root := newRootCmd(newGlobal(stdio{}))
+	root := NewRoot(command.NewInvocation(command.Stdio{}))
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	return root

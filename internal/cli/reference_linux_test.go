@@ -15,6 +15,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/internal/cli/consolecmd"
+	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/cli/iscsicmd"
+	"github.com/ashlarfs/ashlar/internal/cli/keycmd"
+	"github.com/ashlarfs/ashlar/internal/cli/mountcmd"
+	"github.com/ashlarfs/ashlar/internal/cli/servercmd"
+	"github.com/ashlarfs/ashlar/internal/cli/smbcmd"
 	"github.com/ashlarfs/ashlar/internal/config"
 )
 
@@ -27,7 +35,7 @@ const (
 
 // TestReference checks that the generated pages are up to date, or writes them with -update.
 func TestReference(t *testing.T) {
-	pages := commandPages(newRootCmd(newGlobal(stdio{})))
+	pages := commandPages(NewRoot(command.NewInvocation(command.Stdio{})))
 	pages["configuration.md"] = configurationPage()
 	pages["mount-options.md"] = mountOptionsPage()
 	pages["environment.md"] = environmentPage()
@@ -79,7 +87,7 @@ var exitStatusRE = regexp.MustCompile(`(?m)^  (\d+)  (.*)$`)
 
 // splitLong separates the description of a command from its list of exit statuses.
 func splitLong(c *cobra.Command) (long string, statuses [][]string) {
-	long, rest, ok := strings.Cut(c.Long, "\n\n"+exits())
+	long, rest, ok := strings.Cut(c.Long, "\n\n"+exit.Help())
 	if !ok {
 		return c.Long, nil
 	}
@@ -95,10 +103,10 @@ func commandSection(c *cobra.Command, heading string, owners flagOwners) string 
 		fmt.Fprintf(&b, "```text\n%s %s\n```\n\n", c.Parent().CommandPath(), c.Use)
 	}
 	long, statuses := splitLong(c)
-	long = strings.Replace(long, strings.TrimSpace(ctdbHelp), "", 1)
+	long = strings.Replace(long, strings.TrimSpace(smbcmd.CTDBHelp), "", 1)
 	for list, link := range map[string]string{
-		settingsHelp():     "[Configuration files](../configuration.md) describes every setting.\n\n",
-		mountOptionsHelp(): "[Mount options](../mount-options.md) describes the options for `-o`.\n\n",
+		servercmd.SettingsHelp():    "[Configuration files](../configuration.md) describes every setting.\n\n",
+		mountcmd.MountOptionsHelp(): "[Mount options](../mount-options.md) describes the options for `-o`.\n\n",
 	} {
 		if before, ok := strings.CutSuffix(long+"\n\n", list); ok {
 			b.WriteString(helpToMarkdown(before) + link)
@@ -335,10 +343,10 @@ func settingSection(s config.Setting) string {
 }
 
 // entryTable formats entries as a table. An entry can have several terms, separated by commas.
-func entryTable(header string, entries []helpEntry) string {
+func entryTable(header string, entries []command.HelpEntry) string {
 	out := "| " + header + " | Meaning |\n|---|---|\n"
 	for _, e := range entries {
-		out += "| `" + strings.ReplaceAll(e.term, ", ", "`, `") + "` | " + markdown(e.doc) + " |\n"
+		out += "| `" + strings.ReplaceAll(e.Term, ", ", "`, `") + "` | " + markdown(e.Doc) + " |\n"
 	}
 	return out
 }
@@ -355,56 +363,56 @@ mount -t ashlar -o soft,timeout=10 /etc/ashlar/client.toml:main /mnt
 
 In ‹/etc/fstab›, add ‹_netdev›, so that the system waits for the network before it mounts the volume.
 
-`) + entryTable("Option", mountOptions) + "\n" + ignoredMountOptions +
+`) + entryTable("Option", mountcmd.MountOptions) + "\n" + mountcmd.IgnoredMountOptions +
 		"\n\nAn unknown option is an error, unless you use `mount -s` or `ashlar mount --sloppy`.\n"
 }
 
 // environmentVariables documents the variables other than those of config.Settable, by section.
 var environmentVariables = []struct {
 	title, intro string
-	entries      []helpEntry
+	entries      []command.HelpEntry
 }{
-	{"Choosing a cluster", "These variables apply to commands, mounts and programs that use the Go SDK.", []helpEntry{
-		{config.EnvCluster, "The cluster to use if you omit ‹--cluster›. The value is a client file, or master addresses as ‹host:port,host:port›. The default is ‹" + config.DefaultClientFile + "›."},
-		{config.EnvSecretFile, "The file that contains the cluster secret. It overrides the secret in a client file, but not a key. If you give master addresses instead of a client file, the default is ‹/etc/ashlar/secret›."},
+	{"Choosing a cluster", "These variables apply to commands, mounts and programs that use the Go SDK.", []command.HelpEntry{
+		{Term: config.EnvCluster, Doc: "The cluster to use if you omit ‹--cluster›. The value is a client file, or master addresses as ‹host:port,host:port›. The default is ‹" + config.DefaultClientFile + "›."},
+		{Term: config.EnvSecretFile, Doc: "The file that contains the cluster secret. It overrides the secret in a client file, but not a key. If you give master addresses instead of a client file, the default is ‹/etc/ashlar/secret›."},
 	}},
-	{"Attached images", "This variable applies to `ashlar image attach` and the related commands.", []helpEntry{
-		{"ASHLAR_ATTACH_DIR", "Replaces ‹/run/ashlar-nbd›. Its servers run without systemd."},
+	{"Attached images", "This variable applies to `ashlar image attach` and the related commands.", []command.HelpEntry{
+		{Term: "ASHLAR_ATTACH_DIR", Doc: "Replaces ‹/run/ashlar-nbd›. Its servers run without systemd."},
 	}},
-	{"Passwords and secrets", "These commands read a secret from a file if a flag names one. Otherwise they use the variable, or else the terminal or standard input.", []helpEntry{
-		{secretEnv, "The CHAP secret for ‹ashlar target account›, and for ‹tgtadm› with the password ‹-›."},
-		{passwordEnv, "The password for ‹ashlar smb user add›, ‹ashlar smb user set›, ‹ashlar smb join› and ‹ashlar smb leave›."},
-		{s3SecretEnv, "The secret access key for ‹ashlar key create --s3 --access-key›."},
-		{consolePasswordEnv, "The password for ‹ashlar console user add› and ‹ashlar console user set›."},
-		{"ASHLAR_SMTP_PASSWORD", "The SMTP password for ‹ashlar alert add mail›."},
-		{"ASHLAR_ALERT_URL", "The URL for ‹ashlar alert add› and ‹edit›, if you give ‹-› instead."},
+	{"Passwords and secrets", "These commands read a secret from a file if a flag names one. Otherwise they use the variable, or else the terminal or standard input.", []command.HelpEntry{
+		{Term: iscsicmd.SecretEnv, Doc: "The CHAP secret for ‹ashlar target account›, and for ‹tgtadm› with the password ‹-›."},
+		{Term: smbcmd.PasswordEnv, Doc: "The password for ‹ashlar smb user add›, ‹ashlar smb user set›, ‹ashlar smb join› and ‹ashlar smb leave›."},
+		{Term: keycmd.S3SecretEnv, Doc: "The secret access key for ‹ashlar key create --s3 --access-key›."},
+		{Term: consolecmd.PasswordEnv, Doc: "The password for ‹ashlar console user add› and ‹ashlar console user set›."},
+		{Term: "ASHLAR_SMTP_PASSWORD", Doc: "The SMTP password for ‹ashlar alert add mail›."},
+		{Term: "ASHLAR_ALERT_URL", Doc: "The URL for ‹ashlar alert add› and ‹edit›, if you give ‹-› instead."},
 	}},
-	{"Standard variables", "Ashlar also reads these variables, which other programs define.", []helpEntry{
-		{"AWS_ACCESS_KEY_ID", "The access key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--access-key›."},
-		{"AWS_REGION", "The region of an S3 backup store, if you do not give ‹--region›."},
-		{"AWS_DEFAULT_REGION", "The same, if ‹AWS_REGION› is not set."},
-		{"AWS_SESSION_TOKEN", "The token of temporary credentials for an S3 backup store. Jobs cannot use it."},
-		{"AWS_SECRET_ACCESS_KEY", "The secret key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--secret-key-file›."},
-		{"HTTPS_PROXY", "The proxy for an S3 backup store, and for alert webhooks and heartbeats. ‹HTTP_PROXY› and ‹NO_PROXY› apply too."},
-		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›. Restoring or searching a backup keeps an index and up to about 4 GiB of data there, by default in ‹/tmp›."},
-		{"XDG_RUNTIME_DIR", "The directory for the default socket of ‹ashlar nbd serve›, unless root runs it."},
-		{"XDG_CACHE_HOME", "In ‹ashlar› below this directory, nodes record encrypted mounts, and clients with an unwritable client file store the masters. The default is ‹~/.cache›, or ‹/var/cache› for root."},
-		{"NO_COLOR", "If it is not empty, ‹ashlar top› uses no colors."},
-		{"TERM", "If it is ‹dumb›, ‹ashlar top› does not use the interactive screen."},
-		{"SUDO_USER", "Replaces the current user's name in console login links, and as the default owner of a new key."},
-		{"SOURCE_DATE_EPOCH", "The date that ‹ashlar man› writes into the man pages. The default is today."},
-		{"GOGC", "The garbage collection target of the Go runtime. If it is not set, a node adjusts the target to the size of its heap."},
-		{"GOMEMLIMIT", "The soft memory limit of the Go runtime. If it is not set, mounts and backup restore commands set their own."},
-		{"GOTRACEBACK", "If it is ‹crash›, a node may write a core dump when it crashes. Clients on the same machine then cannot read its chunk files directly, and use the network."},
-		{"NOTIFY_SOCKET, WATCHDOG_USEC", "systemd sets these variables. A node uses them to report that it is ready, and to send watchdog notifications."},
+	{"Standard variables", "Ashlar also reads these variables, which other programs define.", []command.HelpEntry{
+		{Term: "AWS_ACCESS_KEY_ID", Doc: "The access key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--access-key›."},
+		{Term: "AWS_REGION", Doc: "The region of an S3 backup store, if you do not give ‹--region›."},
+		{Term: "AWS_DEFAULT_REGION", Doc: "The same, if ‹AWS_REGION› is not set."},
+		{Term: "AWS_SESSION_TOKEN", Doc: "The token of temporary credentials for an S3 backup store. Jobs cannot use it."},
+		{Term: "AWS_SECRET_ACCESS_KEY", Doc: "The secret key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--secret-key-file›."},
+		{Term: "HTTPS_PROXY", Doc: "The proxy for an S3 backup store, and for alert webhooks and heartbeats. ‹HTTP_PROXY› and ‹NO_PROXY› apply too."},
+		{Term: "TMPDIR", Doc: "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›. Restoring or searching a backup keeps an index and up to about 4 GiB of data there, by default in ‹/tmp›."},
+		{Term: "XDG_RUNTIME_DIR", Doc: "The directory for the default socket of ‹ashlar nbd serve›, unless root runs it."},
+		{Term: "XDG_CACHE_HOME", Doc: "In ‹ashlar› below this directory, nodes record encrypted mounts, and clients with an unwritable client file store the masters. The default is ‹~/.cache›, or ‹/var/cache› for root."},
+		{Term: "NO_COLOR", Doc: "If it is not empty, ‹ashlar top› uses no colors."},
+		{Term: "TERM", Doc: "If it is ‹dumb›, ‹ashlar top› does not use the interactive screen."},
+		{Term: "SUDO_USER", Doc: "Replaces the current user's name in console login links, and as the default owner of a new key."},
+		{Term: "SOURCE_DATE_EPOCH", Doc: "The date that ‹ashlar man› writes into the man pages. The default is today."},
+		{Term: "GOGC", Doc: "The garbage collection target of the Go runtime. If it is not set, a node adjusts the target to the size of its heap."},
+		{Term: "GOMEMLIMIT", Doc: "The soft memory limit of the Go runtime. If it is not set, mounts and backup restore commands set their own."},
+		{Term: "GOTRACEBACK", Doc: "If it is ‹crash›, a node may write a core dump when it crashes. Clients on the same machine then cannot read its chunk files directly, and use the network."},
+		{Term: "NOTIFY_SOCKET, WATCHDOG_USEC", Doc: "systemd sets these variables. A node uses them to report that it is ready, and to send watchdog notifications."},
 	}},
-	{"Variables that Ashlar sets", "Do not set these variables yourself.", []helpEntry{
-		{"ASHLAR_LOCK", "The name of the lock, in the environment of a command that ‹ashlar lock run› starts."},
-		{"ASHLAR_MOUNT_READY_FD, ASHLAR_MOUNT_GUARD, ASHLAR_NODE_WATCHDOG, ASHLAR_ADDRESS_GUARD, ASHLAR_LOCK_HOLDER", "Internal. They identify the background process of a mount, the watchdogs of a mount, of a node and of floating addresses, and the child process of ‹ashlar lock run›."},
+	{"Variables that Ashlar sets", "Do not set these variables yourself.", []command.HelpEntry{
+		{Term: "ASHLAR_LOCK", Doc: "The name of the lock, in the environment of a command that ‹ashlar lock run› starts."},
+		{Term: "ASHLAR_MOUNT_READY_FD, ASHLAR_MOUNT_GUARD, ASHLAR_NODE_WATCHDOG, ASHLAR_ADDRESS_GUARD, ASHLAR_LOCK_HOLDER", Doc: "Internal. They identify the background process of a mount, the watchdogs of a mount, of a node and of floating addresses, and the child process of ‹ashlar lock run›."},
 	}},
-	{"Testing", "Do not set these variables in production.", []helpEntry{
-		{"ASHLAR_FAULTS", "A file with fault injection rules. A node that has this variable simulates disk errors and clock jumps."},
-		{"ASHLAR_CRASH_SEEDS", "Read only by Ashlar's own crash tests, not by the ‹ashlar› command."},
+	{"Testing", "Do not set these variables in production.", []command.HelpEntry{
+		{Term: "ASHLAR_FAULTS", Doc: "A file with fault injection rules. A node that has this variable simulates disk errors and clock jumps."},
+		{Term: "ASHLAR_CRASH_SEEDS", Doc: "Read only by Ashlar's own crash tests, not by the ‹ashlar› command."},
 	}},
 }
 
@@ -433,7 +441,7 @@ A flag of ‹ashlar serve› takes precedence over the variable.
 `)
 	// FromEnv looks up one variable for each element of Settable, and here gets its name as the value.
 	for i, o := range config.FromEnv(func(name string) (string, bool) { return name, true }) {
-		name := "`--" + flagName(o.Key) + "`"
+		name := "`--" + servercmd.FlagName(o.Key) + "`"
 		if o.Key == "cluster" {
 			name = "none"
 		}

@@ -11,7 +11,7 @@ import (
 // administrator acts on the cluster that the script's ASHLAR_CLUSTER names.
 func administrator(ts *testscript.TestScript) *advice.Administrator {
 	return &advice.Administrator{T: ts, Run: func(args ...string) (string, error) {
-		out, errs, code := command(ts, append([]string{"ashlar"}, args...))
+		out, errs, code := runProgram(ts, append([]string{"ashlar"}, args...))
 		if code != 0 {
 			return out, fmt.Errorf("exit status %d: %s", code, errs)
 		}

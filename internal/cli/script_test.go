@@ -22,6 +22,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 )
@@ -161,8 +163,8 @@ func startShared(t *testing.T, dir string) (masters, portal string) {
 // awaitMax is how long anything may take in a script.
 const awaitMax = 60 * time.Second
 
-// command runs a command in the script's directory and environment.
-func command(ts *testscript.TestScript, args []string) (stdout, stderr string, code int) {
+// runProgram runs a command in the script's directory and environment.
+func runProgram(ts *testscript.TestScript, args []string) (stdout, stderr string, code int) {
 	ctx, cancel := context.WithTimeout(context.Background(), awaitMax)
 	defer cancel()
 	c := exec.CommandContext(ctx, args[0], args[1:]...)
@@ -200,7 +202,7 @@ func cmdExits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
-	out, errs, code := command(ts, args[1:])
+	out, errs, code := runProgram(ts, args[1:])
 	fmt.Fprint(ts.Stdout(), out)
 	fmt.Fprint(ts.Stderr(), errs)
 	if code != want {
@@ -219,7 +221,7 @@ func cmdAwait(ts *testscript.TestScript, neg bool, args []string) {
 	deadline := time.Now().Add(awaitMax)
 	// Each attempt starts a process, so frequent attempts would occupy a processor.
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 400*time.Millisecond) {
-		out, errs, _ := command(ts, args[1:])
+		out, errs, _ := runProgram(ts, args[1:])
 		if re.MatchString(out) {
 			return
 		}
@@ -249,7 +251,7 @@ func cmdGarbage(ts *testscript.TestScript, neg bool, args []string) {
 
 // cmdStopDev is `stopdev DIR`: what a script left running is stopped.
 func cmdStopDev(ts *testscript.TestScript, neg bool, args []string) {
-	command(ts, []string{"ashlar", "dev", "down", "--dir", args[0]})
+	runProgram(ts, []string{"ashlar", "dev", "down", "--dir", args[0]})
 }
 
 // run runs one command line in this process.
@@ -258,14 +260,14 @@ func run(t *testing.T, args ...string) (stdout, stderr string, code int) {
 	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
 	defer stop()
 	var out, errs bytes.Buffer
-	code = Main(ctx, append([]string{"ashlar"}, args...), stdio{In: strings.NewReader(""), Out: &out, Err: &errs})
+	code = Main(ctx, append([]string{"ashlar"}, args...), command.Stdio{In: strings.NewReader(""), Out: &out, Err: &errs})
 	return out.String(), errs.String(), code
 }
 
 // TestEveryCommandHelpsItsUser holds the help of every command to its form:
 // two examples and the exit statuses.
 func TestEveryCommandHelpsItsUser(t *testing.T) {
-	root := newRootCmd(newGlobal(stdio{}))
+	root := NewRoot(command.NewInvocation(command.Stdio{}))
 	all := append(root.Commands(), root)
 	for len(all) > 0 {
 		c := all[0]
@@ -288,7 +290,7 @@ func TestErrorsAreJSONWhenAskedFor(t *testing.T) {
 		Error string
 		Exit  int
 	}
-	if err := json.Unmarshal([]byte(stderr), &e); err != nil || e.Exit != exitUsage || code != exitUsage || e.Error == "" {
+	if err := json.Unmarshal([]byte(stderr), &e); err != nil || e.Exit != exit.Usage || code != exit.Usage || e.Error == "" {
 		t.Errorf("status %d, %q (%v)", code, stderr, err)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/cli/statuscmd"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 )
 
@@ -27,10 +29,10 @@ func TestStatusWithoutALeader(t *testing.T) {
 	t.Setenv("ASHLAR_SECRET_FILE", secret)
 	began := time.Now()
 	out, _, code := run(t, "status", "--timeout", "300ms", "--cluster", l.Addr().String()+","+gone)
-	if took := time.Since(began); took > statusTimeout {
+	if took := time.Since(began); took > statuscmd.DefaultTimeout {
 		t.Errorf("it took %v", took)
 	}
-	if code != exitUnavailable {
+	if code != exit.Unavailable {
 		t.Errorf("exit status %d", code)
 	}
 	for _, want := range []string{"health: unknown", "none of the 2 known masters responds", l.Addr().String(), "no answer: "} {

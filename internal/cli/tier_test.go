@@ -12,6 +12,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -46,11 +48,11 @@ func (l *tierLeader) Do(_ context.Context, req, reply wire.Message) (err error) 
 }
 
 type routedEnv struct {
-	environment
+	command.Environment
 	route adminconn.Route
 }
 
-func (e routedEnv) connect() (*admin.Conn, error) {
+func (e routedEnv) Connect() (*admin.Conn, error) {
 	return (*admin.Conn)(adminconn.New(e.route, adminconn.Options{})), nil
 }
 
@@ -58,11 +60,11 @@ func (e routedEnv) connect() (*admin.Conn, error) {
 func (l *tierLeader) expect(t *testing.T, line string, exit int, texts ...string) {
 	t.Helper()
 	var out bytes.Buffer
-	g := newGlobal(stdio{Out: &out, Err: &out})
-	g.environment = routedEnv{g.environment, l}
-	root := newRootCmd(g)
+	inv := command.NewInvocation(command.Stdio{Out: &out, Err: &out})
+	inv.Environment = routedEnv{inv.Environment, l}
+	root := NewRoot(inv)
 	root.SetArgs(strings.Fields("tier " + line))
-	if got := report(g, root.ExecuteContext(t.Context())); got != exit {
+	if got := command.ReportError(inv, root.ExecuteContext(t.Context())); got != exit {
 		t.Errorf("%s: exit status %d, want %d:\n%s", line, got, exit, &out)
 	}
 	for _, text := range texts {
@@ -87,7 +89,7 @@ func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 		"--labels=":        {Code: code, Labels: []string{}, AfterMs: 3600e3, Compress: true},
 	} {
 		l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}}
-		l.expect(t, "set default "+flags, exitOK)
+		l.expect(t, "set default "+flags, exit.OK)
 		if want.Pool = "default"; len(l.changes) != 1 || !reflect.DeepEqual(l.changes[0], &want) {
 			t.Errorf("%s sent %+v, want %+v", flags, l.changes, want)
 		}
@@ -96,9 +98,9 @@ func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 
 func TestTierSetAsksForForceAndSendsIt(t *testing.T) {
 	l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("set", ashlar.Invalid, "", errors.New("add --force"))}
-	l.expect(t, "set default --code 2+1", exitUsage, "add --force")
+	l.expect(t, "set default --code 2+1", exit.Usage, "add --force")
 	l.refusal = nil
-	l.expect(t, "set default --code 2+1 --force", exitOK)
+	l.expect(t, "set default --code 2+1 --force", exit.OK)
 	if m, ok := l.changes[1].(*wire.ForceTier); !ok || m.Code.Parity != 1 {
 		t.Errorf("sent %+v", l.changes[1])
 	}
@@ -107,7 +109,7 @@ func TestTierSetAsksForForceAndSendsIt(t *testing.T) {
 func TestARemovalWaitsForTheSizesOfTheGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("remove", ashlar.Busy, "", errors.New("no report"))}
-		if l.expect(t, "off default", exitFailed, "no report"); len(l.changes) < 10 {
+		if l.expect(t, "off default", exit.Failed, "no report"); len(l.changes) < 10 {
 			t.Errorf("the command has tried only %d times", len(l.changes))
 		}
 	})
@@ -115,7 +117,7 @@ func TestARemovalWaitsForTheSizesOfTheGroups(t *testing.T) {
 
 func TestANewTierWaitsADayAndReportsWhatItSurvives(t *testing.T) {
 	l := &tierLeader{tiers: []ashlar.TierStatus{{}, hddTier}}
-	l.expect(t, "set default --code 4+2", exitOK, "1.5 times", "1 failure domain or 2 drives", "needs a replacement", "4 TiB usable")
+	l.expect(t, "set default --code 4+2", exit.OK, "1.5 times", "1 failure domain or 2 drives", "needs a replacement", "4 TiB usable")
 	if got := l.changes[0].(*wire.SetTier); got.AfterMs != 24*3600e3 || got.Compress || len(got.Labels) > 0 {
 		t.Errorf("sent %+v", got)
 	}
@@ -124,12 +126,12 @@ func TestANewTierWaitsADayAndReportsWhatItSurvives(t *testing.T) {
 func TestTierSetRefusesWrongUsageWithoutAChange(t *testing.T) {
 	for _, tier := range []ashlar.TierStatus{{}, {State: admin.TierUnconfigured, Code: "2+1"}} {
 		l := &tierLeader{tiers: []ashlar.TierStatus{tier}}
-		l.expect(t, "set default", exitUsage, "--code is required")
-		l.expect(t, "set default --compress", exitUsage, "--code is required")
-		l.expect(t, "set default --code 4,2", exitUsage, "plus sign")
-		l.expect(t, "set default --code 4+2 --after 0", exitUsage, "ashlar tier flush")
-		l.expect(t, "set default --code 4+2 --labels a/b", exitUsage, "invalid label")
-		l.expect(t, "set other --code 4+2", exitNotFound, "ashlar pool list")
+		l.expect(t, "set default", exit.Usage, "--code is required")
+		l.expect(t, "set default --compress", exit.Usage, "--code is required")
+		l.expect(t, "set default --code 4,2", exit.Usage, "plus sign")
+		l.expect(t, "set default --code 4+2 --after 0", exit.Usage, "ashlar tier flush")
+		l.expect(t, "set default --code 4+2 --labels a/b", exit.Usage, "invalid label")
+		l.expect(t, "set other --code 4+2", exit.NotFound, "ashlar pool list")
 		if len(l.changes) > 0 {
 			t.Errorf("sent %+v", l.changes)
 		}
@@ -139,7 +141,7 @@ func TestTierSetRefusesWrongUsageWithoutAChange(t *testing.T) {
 func TestAWaitForATierReportsAPauseOnceAndTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &tierLeader{tiers: []ashlar.TierStatus{{State: admin.TierFlushing, BacklogBytes: 5 << 20, Paused: "no open set"}}}
-		l.expect(t, "flush default --wait --timeout 1m", exitUnavailable, "yet: no open set", "5 MiB is left", "paused, because no open set")
+		l.expect(t, "flush default --wait --timeout 1m", exit.Unavailable, "yet: no open set", "5 MiB is left", "paused, because no open set")
 	})
 }
 
@@ -148,15 +150,15 @@ func TestAWaitForATierSucceedsOnlyIfItsOwnWorkHasFinished(t *testing.T) {
 		states := func(first, then string) *tierLeader {
 			return &tierLeader{tiers: []ashlar.TierStatus{{State: first}, {State: then}}}
 		}
-		states(admin.TierFlushing, admin.TierOn).expect(t, "flush default --wait", exitOK, "flushed pool default")
-		states(admin.TierFlushing, admin.TierRemoving).expect(t, "flush default --wait", exitFailed, `changed to "removing"`)
-		states(admin.TierRemoving, "").expect(t, "off default --wait", exitOK, "removed the cold tier")
-		states(admin.TierRemoving, admin.TierOn).expect(t, "off default --wait", exitFailed, `changed to "on"`)
+		states(admin.TierFlushing, admin.TierOn).expect(t, "flush default --wait", exit.OK, "flushed pool default")
+		states(admin.TierFlushing, admin.TierRemoving).expect(t, "flush default --wait", exit.Failed, `changed to "removing"`)
+		states(admin.TierRemoving, "").expect(t, "off default --wait", exit.OK, "removed the cold tier")
+		states(admin.TierRemoving, admin.TierOn).expect(t, "off default --wait", exit.Failed, `changed to "on"`)
 	})
 }
 
 func TestTierStatusPrintsAnEmptyListAsJSON(t *testing.T) {
 	l := &tierLeader{tiers: []ashlar.TierStatus{{}}}
-	l.expect(t, "status --json", exitOK, "[]")
-	l.expect(t, "status default", exitNotFound, "has no cold tier")
+	l.expect(t, "status --json", exit.OK, "[]")
+	l.expect(t, "status default", exit.NotFound, "has no cold tier")
 }

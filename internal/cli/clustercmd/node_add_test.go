@@ -1,0 +1,22 @@
+package clustercmd
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+)
+
+func TestTheSixthVotingMasterCausesAWarning(t *testing.T) {
+	t.Parallel()
+	for voters, want := range map[int]bool{4: false, 5: true} {
+		nodes := slices.Repeat([]admin.Node{{Master: &ashlar.MasterStatus{}}}, voters)
+		var out strings.Builder
+		warnOfExtraVoter(&out, append(nodes, admin.Node{}, admin.Node{Master: &ashlar.MasterStatus{Learner: true}}))
+		if strings.Contains(out.String(), "more than 5 voting masters") != want {
+			t.Errorf("with %d voters, the output is %q", voters, out.String())
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package command
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// Redacted stands in the event log for what may be a secret.
+const Redacted = "***"
+
+var (
+	// secretFlag matches the names of flags whose values are withheld.
+	secretFlag = regexp.MustCompile(`(^|-)(join|token|secret|password|header|url)$`)
+	// anyURL matches a URL, with its scheme: the rest is often all that a webhook asks for.
+	anyURL    = regexp.MustCompile(`(?s)(\w+://).*`)
+	shellWord = regexp.MustCompile(`^[\pL\pN_@%+=:,./*-]+$`)
+)
+
+// LoggedCommand returns a command line as the event log has it. It is made of what was parsed, so
+// that no way of writing a flag gets a secret in. What follows -- is another program's.
+func LoggedCommand(c *cobra.Command, args []string) string {
+	words := strings.Fields(c.CommandPath())
+	if c.DisableFlagParsing {
+		return CommandText(words)
+	}
+	dash := c.ArgsLenAtDash()
+	if dash >= 0 {
+		args = args[:dash]
+	}
+	words = append(words, args...)
+	c.Flags().Visit(func(f *pflag.Flag) {
+		values := []string{f.Value.String()}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			if values = list.GetSlice(); len(values) == 0 {
+				values = []string{""}
+			}
+		}
+		for _, v := range values {
+			switch {
+			case f.Name == "cluster" || f.Name == "json":
+			case secretFlag.MatchString(f.Name):
+				words = append(words, "--"+f.Name, Redacted)
+			case f.NoOptDefVal == "":
+				words = append(words, "--"+f.Name, v)
+			case f.NoOptDefVal == v:
+				words = append(words, "--"+f.Name)
+			default:
+				words = append(words, "--"+f.Name+"="+v)
+			}
+		}
+	})
+	if dash >= 0 {
+		words = append(words, "--", Redacted)
+	}
+	return CommandText(words)
+}
+
+// CommandText joins words as a shell takes them apart.
+func CommandText(words []string) string {
+	out := make([]string, len(words))
+	for i, w := range words {
+		out[i] = ShellQuoted(anyURL.ReplaceAllString(w, "${1}"+Redacted))
+	}
+	return strings.Join(out, " ")
+}
+
+// ShellQuoted writes one word. What is no text in it is escaped, as bash, zsh and POSIX.1-2024 read it.
+func ShellQuoted(w string) string {
+	if shellWord.MatchString(w) {
+		return w
+	}
+	if ashlar.Printable(w) == w {
+		return "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+	}
+	b := []byte("$'")
+	for _, c := range []byte(w) {
+		if c < ' ' || c > '~' || c == '\'' || c == '\\' {
+			b = fmt.Appendf(b, `\%03o`, c)
+		} else {
+			b = append(b, c)
+		}
+	}
+	return string(b) + "'"
+}

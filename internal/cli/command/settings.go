@@ -1,0 +1,99 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// SettingValues has the settings of a share, export or key by name, as text.
+type SettingValues map[string]string
+
+// SettingChange is an entry in the result of a set command.
+type SettingChange struct {
+	Setting string `json:"setting"`
+	Old     string `json:"old"`
+	New     string `json:"new"`
+}
+
+// String formats the change as one line.
+func (c SettingChange) String() string {
+	return fmt.Sprintf("%s: %s (was %s)", c.Setting, ashlar.Printable(cmp.Or(c.New, "not set")), ashlar.Printable(cmp.Or(c.Old, "not set")))
+}
+
+// ChangedSettings returns the settings that differ, sorted by name.
+func ChangedSettings(was, now SettingValues) []SettingChange {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(was)), maps.Keys(now))
+	slices.Sort(names)
+	changes := []SettingChange{}
+	for _, name := range slices.Compact(names) {
+		if was[name] != now[name] {
+			changes = append(changes, SettingChange{name, was[name], now[name]})
+		}
+	}
+	return changes
+}
+
+// PrintChangedSettings prints the result of a set command.
+func (inv *Invocation) PrintChangedSettings(noun, name string, was, now SettingValues) error {
+	changes := ChangedSettings(was, now)
+	switch {
+	case inv.JSON:
+		return PrintJSON(inv.Out, map[string]any{"name": name, "changes": changes})
+	case len(changes) == 0:
+		inv.Sayf("%s %s already has these settings", noun, name)
+		return nil
+	}
+	inv.Sayf("changed %s %s", noun, name)
+	for _, c := range changes {
+		fmt.Fprintln(inv.Out, " ", c)
+	}
+	return nil
+}
+
+// SetIfGiven assigns the value of a flag if the command line has that flag.
+func SetIfGiven[T any](c *cobra.Command, flag string, setting *T, value T) {
+	if c.Flags().Changed(flag) {
+		*setting = value
+	}
+}
+
+// GivesFlag reports whether the command line has one of the command's own flags, apart from --force and some others.
+func GivesFlag(c *cobra.Command, except ...string) (given bool) {
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		given = given || f.Changed && f.Name != "force" && !slices.Contains(except, f.Name)
+	})
+	return given
+}
+
+// HideDefaults removes the defaults from the help of flags that a set command shares with an add command.
+func HideDefaults(c *cobra.Command) {
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		f.Usage, _, _ = strings.Cut(f.Usage, " (default")
+		switch f.Value.Type() {
+		case "string":
+			f.DefValue = ""
+		case "uint32":
+			f.DefValue = "0"
+		}
+	})
+}
+
+// AsFields converts settings to text. A list gets one item on each line.
+func AsFields(settings map[string]any) SettingValues {
+	out := SettingValues{}
+	for name, value := range settings {
+		if list, ok := value.([]string); ok {
+			value = strings.Join(list, "\n")
+		}
+		out[name] = fmt.Sprint(value)
+	}
+	return out
+}

@@ -1,0 +1,53 @@
+package command
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+// Args checks the number of arguments and says how the command is called if
+// it is wrong. maxArgs below 0 means any number.
+func Args(minArgs, maxArgs int) cobra.PositionalArgs {
+	return func(c *cobra.Command, a []string) error {
+		if len(a) < minArgs || maxArgs >= 0 && len(a) > maxArgs {
+			return cmderr.Usagef("wrong number of arguments (%d); usage: %s", len(a), c.UseLine())
+		}
+		return nil
+	}
+}
+
+// RejectUnknownCommand refuses what is left after the commands there are.
+func RejectUnknownCommand(c *cobra.Command, a []string) error {
+	if len(a) > 0 {
+		err := cmderr.Usagef("unknown command %q; see `%s --help`", a[0], c.CommandPath())
+		c.SuggestionsMinimumDistance = 2
+		if like := c.SuggestionsFor(a[0]); len(like) > 0 {
+			err = cmderr.Hintf(err, "did you mean `%s %s`?", c.CommandPath(), like[0])
+		}
+		return err
+	}
+	return nil
+}
+
+// NewGroup makes a command that only holds others.
+func NewGroup(use, short, long, example string, verbs ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{
+		Use: use, Short: short, Example: example,
+		Long: long + "\n\n" + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
+		Args: RejectUnknownCommand,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(verbs...)
+	return c
+}
+
+// CreateDefault returns the note on a flag's default for a "create" command. It returns nothing for
+// a "set" command that shares the flag, because there an omitted flag leaves the setting unchanged.
+func CreateDefault(c *cobra.Command, value string) string {
+	if c.Name() != "create" {
+		return ""
+	}
+	return " (default: " + value + ")"
+}

@@ -1,0 +1,2 @@
+// Package configcmd implements `ashlar config`, which exports, compares and applies the configuration as one file.
+package configcmd

@@ -1,0 +1,3 @@
+// Package imagecmd implements `ashlar image` for block images with their snapshots, imports and attachments,
+// and `ashlar nbd`.
+package imagecmd

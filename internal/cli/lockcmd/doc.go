@@ -1,0 +1,2 @@
+// Package lockcmd implements `ashlar lock`, which holds and lists cluster-wide locks.
+package lockcmd

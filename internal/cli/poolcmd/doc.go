@@ -1,0 +1,2 @@
+// Package poolcmd implements `ashlar pool`, and `ashlar tier` for the erasure-coded cold tier of a pool.
+package poolcmd

@@ -1,0 +1,2 @@
+// Package snapshotcmd implements `ashlar snapshot`: volume snapshots, restores from them, and snapshot schedules.
+package snapshotcmd

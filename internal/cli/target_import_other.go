@@ -1,6 +1,0 @@
-//go:build !linux
-
-package cli
-
-// identifyFile returns no identity, because only Linux lists the writers of a file.
-func identifyFile(string) (fileID, error) { return fileID{}, nil }

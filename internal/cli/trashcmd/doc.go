@@ -1,0 +1,2 @@
+// Package trashcmd implements `ashlar trash`, which lists, restores and purges deleted files, images and volumes.
+package trashcmd

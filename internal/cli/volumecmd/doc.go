@@ -1,0 +1,2 @@
+// Package volumecmd implements `ashlar volume` and `ashlar quota`.
+package volumecmd
