@@ -10,8 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
-	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -48,41 +46,6 @@ func TestTheNextLeaderCompletesTheCountOfOwners(t *testing.T) {
 		}
 		if want := []string{"vol:/ changed: user 7, inodes 20", "vol:/ removed: user 7"}; !slices.Equal(got, want) {
 			t.Errorf("events %q, want %q", got, want)
-		}
-	})
-}
-
-// A mount of 0.1.0 sends files of up to 1 MiB after their close, and does not say so.
-func TestAUserQuotaDropsNoFileThatAnOldMountHasClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, lasting)
-		c.startAll()
-		id := rpc.Identity{Cluster: testCluster, Role: wire.RoleClient, Name: "new:1", Incarnation: 7, Secret: testSecret, Features: wire.FeatureSnapshots}
-		client := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
-		t.Cleanup(client.Close)
-		old, current := c.dial("old:1"), c.dialConfig(masterconn.Config{RPC: client, Name: id.Name})
-		dir := c.makeVolume(current)
-		c.do(current, &wire.SetOwnerQuota{Root: dir, Owner: wire.QuotaOwner{ID: 7}, Set: wire.QuotaBytes, Bytes: 10}, &wire.Empty{})
-		refused := func(conn *masterconn.Conn, name string, size uint64) bool {
-			var e wire.Entry
-			if err := conn.Do(c.ctx(), ashlar.Cred{UID: 7, Checked: true}, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile}, &e); err != nil {
-				t.Fatal(err)
-			}
-			err := conn.Do(c.ctx(), root, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: size}, &wire.Entry{})
-			if err != nil && ashlar.KindOf(err) != ashlar.Quota {
-				t.Fatal(err)
-			}
-			return err != nil
-		}
-		if refused(old, "small", 1<<20) {
-			t.Error("an old mount has lost a closed file")
-		}
-		if !refused(old, "large", 1<<20+1) || !refused(current, "open", 1) {
-			t.Error("a file whose close waits has exceeded the quota")
-		}
-		c.do(current, &wire.SetQuota{Inode: dir, Set: wire.QuotaBytes, Bytes: 10}, &wire.Empty{})
-		if !refused(old, "limited", 1) {
-			t.Error("an old mount has exceeded the quota of the volume")
 		}
 	})
 }

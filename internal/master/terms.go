@@ -11,7 +11,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -51,9 +50,6 @@ func (l *lead) beginTerm(tx meta.Tx) error {
 	}
 	key.Store(tx, key.Term(l.term), &l.record)
 	if err := lock.BeginTerm(tx, l.term, l.previous); err != nil {
-		return err
-	}
-	if err := namespace.BeginTerm(tx, l.term, l.previous); err != nil {
 		return err
 	}
 	if _, ok := tx.Get(key.Cluster()); !ok {

@@ -13,7 +13,6 @@ import (
 func TestARollbackDoesNotDuplicateAFolderThatWasLockedAfterTheSnapshot(t *testing.T) {
 	for _, superseded := range []bool{false, true} {
 		w := newBucketWorld(t, 1, withLock)
-		w.finishUpgrade()
 		w.put("dir/", 0)
 		folder := w.put("dir/", 0)
 		want, id := w.versions(), w.snapshot()

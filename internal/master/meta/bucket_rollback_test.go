@@ -48,7 +48,6 @@ func TestAChangeOfAFileKeepsTheVersionOfEachOfItsKeys(t *testing.T) {
 
 func TestAChangedFileCannotGetItsOldETagAndVersionIDBack(t *testing.T) {
 	w := newBucketWorld(t, 1, withLock)
-	w.finishUpgrade()
 	w.put("f", 5)
 	f := w.at("/b/f")
 	w.snapshot()
@@ -59,7 +58,6 @@ func TestAChangedFileCannotGetItsOldETagAndVersionIDBack(t *testing.T) {
 // I-13.
 func TestARollbackDoesNotReplaceLockedBytesThatHaveTheOldETag(t *testing.T) {
 	w := newBucketWorld(t, 1, wire.BucketSettings{})
-	w.finishUpgrade()
 	// Another file with the same ETag, size and time can lend its metadata to a null version.
 	f, twin := w.put("f", 5), w.putOf("twin", 5)
 	twin.Info.ETag = f.Info.ETag
@@ -81,7 +79,6 @@ func TestARollbackDoesNotReplaceLockedBytesThatHaveTheOldETag(t *testing.T) {
 
 func TestRollbacksOfAnUnchangedLockedObjectCanBeRepeatedAndUndone(t *testing.T) {
 	w := newBucketWorld(t, 1, withLock)
-	w.finishUpgrade()
 	w.put("f", 5)
 	id := w.snapshot()
 	w.setLegalHold("f")
@@ -93,7 +90,6 @@ func TestRollbacksOfAnUnchangedLockedObjectCanBeRepeatedAndUndone(t *testing.T) 
 
 func TestTwoRollbacksCannotBringBackTheSameBucketName(t *testing.T) {
 	w := newBucketWorld(t, 1, versioned)
-	w.finishUpgrade()
 	first := w.snapshot()
 	w.purge()
 	other := namespace.VolumeOfInode(&w.mem, w.must(&wire.SetVolume{Name: "other"}).(*wire.VolumeReply).Root)

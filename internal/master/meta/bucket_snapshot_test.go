@@ -19,11 +19,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-func (w *bucketWorld) finishUpgrade() {
-	key.StoreNumber(&w.mem, key.Capability(), uint64(wire.LatestCapability))
-	w.mem.Commit()
-}
-
 func (w *bucketWorld) volume() ashlar.VolumeID { return namespace.VolumeOfInode(&w.mem, w.root) }
 
 // seal evaluates a request for a snapshot or a rollback as the leader does.
@@ -152,7 +147,6 @@ func (m *mixed) checkRolledBack(s bucketSnapshot, before map[string]wire.BucketO
 func TestSnapshotsAndRollbacksKeepEveryVersionUnderRandomOperations(t *testing.T) {
 	forSeeds(t, func(w *bucketWorld, s wire.BucketSettings) {
 		m := &mixed{bucketWorld: w, dir: w.at("/b"), lockable: s.ObjectLock, keys: w.randomKeys()}
-		w.finishUpgrade()
 		w.must(&wire.SetTrash{Volume: "main", Retention: pick(w, 0, int64(time.Hour))})
 		var taken []bucketSnapshot
 		record := func(id uint64, versions map[string]wire.BucketObject) {
@@ -193,7 +187,6 @@ func (w *bucketWorld) putRetained(name string) *wire.BucketObject {
 // I-13.
 func TestARollbackKeepsANewerLockedVersionAsAnOldVersion(t *testing.T) {
 	w := newBucketWorld(t, 1, withLock)
-	w.finishUpgrade()
 	first := w.put("dir/a", 5)
 	id := w.snapshot()
 	unlocked, locked := w.put("dir/a", 5), []*wire.BucketObject{w.putRetained("dir/a"), w.putRetained("dir/a"), w.putRetained("new/b"), w.putRetained("c//d")}
@@ -211,7 +204,6 @@ func TestARollbackKeepsANewerLockedVersionAsAnOldVersion(t *testing.T) {
 // I-13.
 func TestARollbackThatWouldRemoveALockedBucketIsRefused(t *testing.T) {
 	w := newBucketWorld(t, 1, versioned)
-	w.finishUpgrade()
 	id := w.snapshot()
 	w.ref = wire.BucketRef{Name: "vault", ID: 8}
 	w.must(&wire.CreateBucket{BucketRef: w.ref, Volume: "main", Path: "/vault", Settings: withLock})
@@ -226,7 +218,6 @@ func TestARollbackThatWouldRemoveALockedBucketIsRefused(t *testing.T) {
 
 func TestARollbackRestoresARemovedBucketAndItsConfiguration(t *testing.T) {
 	w := newBucketWorld(t, 1, versioned)
-	w.finishUpgrade()
 	w.must(&wire.PutDocuments{Documents: []wire.Document{{Name: "bucket/b", Value: []byte("policy")}}})
 	for _, name := range []string{"a", "a", "a/b", "c/"} {
 		w.put(name, 0)
@@ -249,7 +240,8 @@ func TestARollbackRestoresARemovedBucketAndItsConfiguration(t *testing.T) {
 func TestARollbackToASnapshotWithoutBucketsIsRefused(t *testing.T) {
 	w := newBucketWorld(t, 1, versioned)
 	id := w.snapshot()
-	w.finishUpgrade()
+	w.mem.Delete(key.BucketSnapshots()) // as in metadata from before snapshots had buckets
+	w.mem.Commit()
 	w.snapshot()
 	if _, err := w.rollBack(id); !errors.Is(err, ashlar.Busy) {
 		t.Errorf("got %v", err)

@@ -108,31 +108,22 @@ func TestAListingHasAnExistingLargeDirectorySummarized(t *testing.T) {
 	w.expectInodeReads("after the backfill", 0)
 }
 
-func TestSummariesAreRewrittenAfterALeaderOfAnEarlierRelease(t *testing.T) {
+func TestAMigrationRewritesOutdatedSummaries(t *testing.T) {
 	w := newBucketWorld(t, 0, versioned)
-	lead := func(term, previous uint64) {
-		w.env.Term = term
-		w.background(namespace.BeginTerm(&w.mem, term, previous))
-	}
-	lead(1, 0)
 	w.env.StepsMax = 5
 	w.makeFiles("a", 9)
 	w.reap()
-	lead(3, 1)
-	w.expectInodeReads("after a leader of this release", 0)
+	w.expectInodeReads("at first", 0)
 
-	// The leader of term 4 does not know that the directory is summarized.
+	// These changes leave outdated summaries behind.
 	mark := key.Summarized(w.at("/b"))
-	value, _ := w.mem.Get(mark)
 	w.mem.Delete(mark)
 	w.must(&wire.SetAttr{Inode: w.at("/b/a1"), Valid: wire.SetMtime, Mtime: 1})
 	w.must(&wire.Remove{Parent: w.at("/b"), Name: "a2"})
-	w.mem.Set(mark, value)
+	key.StoreNumber(&w.mem, mark, uint64(3)) // the stored form before 0.16.0
 
-	w.env.Term = 5
-	w.expectInodeReads("before the record of the term", 8)
-	lead(5, 4)
-	w.expectInodeReads("after a leader of an earlier release", 8)
+	w.background(namespace.RebuildSummaries(&w.mem, w.env.Now))
+	w.expectInodeReads("after the migration", 8)
 	w.reap()
 	w.expectInodeReads("after the backfill", 0)
 	w.checkInvariants()

@@ -278,7 +278,8 @@ func (w *bucketWorld) reap() {
 // backfill does one step of the leader's work on summarized directories.
 func (w *bucketWorld) backfill(limit int) (more bool) {
 	for _, dir := range w.unsummarized {
-		w.background(namespace.Summarize(&w.mem, dir))
+		namespace.Summarize(&w.mem, dir)
+		w.mem.Commit()
 	}
 	w.unsummarized = nil
 	more, err := namespace.Backfill(&w.mem, limit)

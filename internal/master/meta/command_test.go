@@ -242,6 +242,8 @@ func (w *world) background(a args) (string, bool) {
 	case "deleted":
 		l := ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer"))
 		err = namespace.DeletionDone(&w.mem, ashlar.PGID(a.num("group")), []ashlar.LayerID{l})
+	case "layer-deleted": // in all its groups
+		w.mem.Delete(key.Deletion(ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer"))))
 	case "begin-cut":
 		i := w.load(w.at(a.str("path")))
 		err = namespace.BeginCut(&w.mem, &namespace.NeedCut{

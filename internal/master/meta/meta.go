@@ -157,12 +157,11 @@ func evaluate(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) 
 func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) {
 	ns := namespace.Env{
 		Now: env.Timestamp(), Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together,
-		Uptime: env.Uptime, StepsMax: env.StepsMax, Quotas: env.Quotas, Term: env.Term, Summarize: env.Summarize,
+		Uptime: env.Uptime, StepsMax: env.StepsMax, Quotas: env.Quotas, Summarize: env.Summarize,
 		Spreader: env.Spreader, Outgrown: env.Outgrown, Sealed: env.Sealed,
 		TrashRetention: env.TrashRetention, Discarded: env.Discarded,
 	}
-	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By, SplitsJournals: o.SplitsJournals, OldSnapshotReader: o.OldSnapshotReader, OldCloser: o.OldCloser}
-	call.Client = o.Client
+	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By, Client: o.Client}
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {
 		return changeBucket(tx, &ns, &call)
 	}

@@ -354,8 +354,12 @@ func TestAVolumeWithoutOwnerQuotasHasNoRecordsAndReadsNone(t *testing.T) {
 	if k := reads.kinds; k[key.KindOwnerTable]+k[key.KindOwnerUsage] > 0 || k[key.KindUsage] != 2 {
 		t.Errorf("reads by kind: %v", k)
 	}
-	if usage, _ := w.mem.Get(key.Usage(key.VolumePartition, w.volume.ID)); usage[0] != 2 || ownerKeys(&w.mem) != nil {
-		t.Errorf("the usage has version %d, and these keys are left: %q", usage[0], ownerKeys(&w.mem))
+	var usage namespace.Usage
+	if _, err := key.Load(&w.mem, key.Usage(key.VolumePartition, w.volume.ID), &usage); err != nil {
+		t.Fatal(err)
+	}
+	if usage.OwnerTable != 0 || ownerKeys(&w.mem) != nil {
+		t.Errorf("the usage names table %d, and these keys are left: %q", usage.OwnerTable, ownerKeys(&w.mem))
 	}
 }
 

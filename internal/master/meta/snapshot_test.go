@@ -395,7 +395,8 @@ func (w *snapshotWorld) checkNothingIsLeft() {
 	w.mem.Scan(nil, []byte{0xff}, func(k, v []byte) bool {
 		var i namespace.Inode
 		kind := key.KindOf(k)
-		if kind >= key.KindSnapshot && kind <= key.KindLeftXattrs || kind == key.KindInode && key.Decode(v, &i) == nil && namespace.IsHolder(&i) {
+		ofSnapshot := kind >= key.KindSnapshot && kind <= key.KindLeftXattrs && kind != key.KindBucketSnapshots // one number for the cluster
+		if ofSnapshot || kind == key.KindInode && key.Decode(v, &i) == nil && namespace.IsHolder(&i) {
 			w.t.Errorf("%s is left", key.String(k))
 		}
 		return true

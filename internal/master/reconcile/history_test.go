@@ -63,7 +63,6 @@ func newHistory(t *testing.T) *history {
 	h.now, h.placer, h.versions = 0, 2, map[ashlar.Inode][]content{}
 	h.upwards, h.saved = func() bool { return false }, map[content]bool{}
 	h.replaced, h.keptLayer = map[ashlar.Inode]bool{}, map[ashlar.Inode]bool{}
-	key.StoreNumber(&h.meta, key.Capability(), uint64(wire.CapabilityMergeDown))
 	_, err := key.NextN(&h.meta, 0, key.CounterGroup, uint64(len(h.groups)))
 	h.ok(err)
 	h.do(&wire.SetOwnerQuota{Root: h.root, Owner: wire.QuotaOwner{Default: true}, Set: wire.QuotaBytes, Bytes: 1})

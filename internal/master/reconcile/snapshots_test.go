@@ -219,30 +219,6 @@ func TestAKeyMayNotWriteToDataThatASnapshotShares(t *testing.T) {
 	}
 }
 
-func TestAnOlderMasterCannotReadItsUptimeWhileASnapshotExists(t *testing.T) {
-	w := newWorld(t)
-	olderMaster := func() error {
-		_, _, err := key.LoadNumber(&w.meta, key.Uptime())
-		return err
-	}
-	s, volume := w.snapshot("monday"), namespace.VolumeOfInode(&w.meta, w.root)
-	if _, used, err := namespace.Uptime(&w.meta); used || err != nil || olderMaster() == nil {
-		t.Errorf("with a snapshot: used %v, %v; an older master gets %v", used, err, olderMaster())
-	}
-	if namespace.SetUptime(&w.meta, 7); olderMaster() == nil {
-		t.Error("storing the uptime lets an older master lead")
-	}
-	w.do(&wire.DeleteSnapshot{Volume: volume, ID: s.ID})
-	for d := (&namespace.SnapshotDeletion{Volume: volume, ID: s.ID}); d != nil; {
-		var err error
-		d, err = d.Continue(&w.meta, 100)
-		w.ok(err)
-	}
-	if n, _, err := key.LoadNumber(&w.meta, key.Uptime()); n != 7 || err != nil {
-		t.Errorf("after the last snapshot, an older master reads %d, %v", n, err)
-	}
-}
-
 func TestAnUnfinishedRollbackDoesNotDeleteRecoveredFiles(t *testing.T) {
 	w := newWorld(t)
 	volume := namespace.VolumeOfInode(&w.meta, w.root)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 )
 
 // A migration converts the metadata of earlier releases. It also runs in a new cluster, where it finds nothing to do.
@@ -17,6 +18,7 @@ type migration struct {
 // metadata also restores that number, so the later migrations run again.
 var migrations = []migration{
 	{"turn on the encryption of data in transit", authority.EncryptData},
+	{"rebuild the index of large S3 directories", namespace.RebuildSummaries},
 }
 
 // Migrated reports whether all migrations have run.

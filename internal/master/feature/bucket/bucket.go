@@ -120,7 +120,8 @@ func (f *Manager) RequestSummaries(dir ashlar.Inode) {
 func (f *Manager) summarize(ctx context.Context) (more bool, err error) {
 	if dir := ashlar.Inode(f.unsummarized.Swap(0)); dir != 0 {
 		err := f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-			return "directory summarized", namespace.Summarize(tx, dir)
+			namespace.Summarize(tx, dir)
+			return "directory summarized", nil
 		})
 		if err != nil {
 			return false, err

@@ -27,7 +27,7 @@ func Summarized(dir ashlar.Inode) []byte { return u64key(KindSummarized, dir, 0)
 // Backfill is the progress of writing the summaries of a directory's existing files.
 func Backfill(dir ashlar.Inode) []byte { return u64key(KindBackfill, dir, 0) }
 
-// SummaryTerms is the TermSpan of the summarized directories.
+// SummaryTerms exists only in metadata from before 0.16.0. A migration deletes it.
 func SummaryTerms() []byte { return make0(KindSummaryTerms, 0) }
 
 // Part is a part of a multipart upload.

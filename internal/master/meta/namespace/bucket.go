@@ -33,9 +33,9 @@ type Bucket struct {
 	Generation uint16
 }
 
-// Fields implements key.Record. Version 2 is for an imported bucket.
+// Fields implements key.Record. Version 1 has no generation.
 func (b *Bucket) Fields(c *wire.Codec) {
-	imported := key.Extended(c, b.Generation != 0)
+	version := key.VersionSince(c, 1, 2)
 	wire.U64(c, &b.ID)
 	wire.U64(c, &b.Root)
 	wire.U32(c, &b.Volume)
@@ -45,7 +45,7 @@ func (b *Bucket) Fields(c *wire.Codec) {
 	wire.U64(c, &b.Unmapped)
 	wire.U64(c, &b.Versions)
 	wire.U64(c, &b.Uploads)
-	if imported {
+	if version >= 2 {
 		wire.U16(c, &b.Generation)
 	}
 }

@@ -29,7 +29,6 @@ func (l *lister) listFile(k listedKey) error {
 			if known && k.indexed && s.Bucket != l.ID { // storeSummary has not checked that the ID is free
 				known = !l.hasOldVersion(e.key, o.Version)
 			}
-			known = known && (s.Bucket != 0 || o.Version != wire.NullVersion) // before 0.16.0, this also stood for a generated ID
 		}
 		if known {
 			return l.emit(o)

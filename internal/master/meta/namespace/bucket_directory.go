@@ -3,6 +3,7 @@ package namespace
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -13,23 +14,10 @@ import (
 // In a summarized directory, every file with one name has a summary, whichever protocol wrote it.
 // A directory of a bucket is summarized once it is large. Each change of a file then rewrites its
 // summary in the same commit, and the leader adds those of the existing files in the background.
-//
-// A leader of an earlier release changes files without rewriting these summaries. After its term,
-// listings do not trust them until the directory has been summarized again.
 
 // summarizedMin is the number of entries from which a directory is summarized. The inodes of a
 // smaller directory stay in the cache of the store.
 const summarizedMin = 16384
-
-// summarizedDirectory is the record of a summarized directory.
-type summarizedDirectory struct {
-	Since uint64 // the term in which the last backfill began
-}
-
-func (d *summarizedDirectory) Fields(c *wire.Codec) {
-	key.Version(c, 1)
-	wire.U64(c, &d.Since)
-}
 
 // backfill is the record of a summarized directory whose summaries are complete only below a name.
 type backfill struct{ Next string }
@@ -47,12 +35,6 @@ type summaryWork struct {
 	// dir and summarized remember the last result of isSummarized.
 	dir        ashlar.Inode
 	summarized bool
-}
-
-// BeginTerm records that the leader of a term maintains summarized directories. previous is as for
-// key.ExtendSpan.
-func BeginTerm(tx key.Tx, term, previous uint64) error {
-	return key.ExtendSpan(tx, key.SummaryTerms(), term, previous)
 }
 
 func (o summaryOp) isSummarized(dir ashlar.Inode) bool {
@@ -90,11 +72,11 @@ func (o summaryOp) updateSummaries() error {
 	}
 	for _, dir := range work.grown {
 		inside, err := o.liesInBucket(dir)
-		if inside {
-			err = Summarize(o.tx, dir.Attr.Inode)
-		}
 		if err != nil {
 			return err
+		}
+		if inside {
+			Summarize(o.tx, dir.Attr.Inode)
 		}
 	}
 	o.summaryWork = summaryWork{}
@@ -142,23 +124,31 @@ func (o summaryOp) liesInBucket(dir *Inode) (_ bool, err error) {
 	return true, nil
 }
 
-// Summarize begins to summarize a directory, unless its summaries are still valid.
-func Summarize(tx key.Tx, dir ashlar.Inode) error {
-	var span key.TermSpan
-	if _, err := key.Load(tx, key.SummaryTerms(), &span); err != nil {
-		return err
+// Summarize begins to summarize a directory, unless it is summarized already.
+func Summarize(tx key.Tx, dir ashlar.Inode) {
+	if _, ok := tx.Get(key.Summarized(dir)); !ok {
+		beginBackfill(tx, dir)
 	}
-	var d summarizedDirectory
-	if ok, err := key.Load(tx, key.Summarized(dir), &d); err != nil || ok && span.Covers(d.Since, span.Last) {
-		return err
-	}
-	key.Store(tx, key.Summarized(dir), &summarizedDirectory{Since: span.Last})
+}
+
+func beginBackfill(tx key.Tx, dir ashlar.Inode) {
+	key.StoreMark(tx, key.Summarized(dir))
 	key.Store(tx, key.Backfill(dir), &backfill{})
+}
+
+// RebuildSummaries is a migration that restarts the backfill of every summarized directory. In metadata
+// from before 0.16.0, a summary may be out of date, or have the null version in place of a generated ID.
+func RebuildSummaries(tx key.Tx, _ int64) error {
+	lo, hi := key.Range(key.VolumePartition, key.KindSummarized)
+	for _, k := range indexed(tx, lo, hi, math.MaxInt) {
+		beginBackfill(tx, key.Owner(k))
+	}
+	tx.Delete(key.SummaryTerms())
 	return nil
 }
 
-// endSummarized is called for a directory that is destroyed. An earlier release may have left
-// summaries in it, so a last backfill deletes them, and then the record.
+// endSummarized is called for a directory that is destroyed. A last backfill deletes any summaries
+// that are left in it, and then the record.
 func (o summaryOp) endSummarized(dir ashlar.Inode) {
 	if o.isSummarized(dir) {
 		key.Store(o.tx, key.Backfill(dir), &backfill{})
@@ -168,13 +158,8 @@ func (o summaryOp) endSummarized(dir ashlar.Inode) {
 // summarizedBelow returns the name below which all summaries of a directory can be trusted. valid is
 // false if the directory has yet to be summarized.
 func (o summaryOp) summarizedBelow(dir ashlar.Inode) (end string, valid bool, err error) {
-	var d summarizedDirectory
-	if ok, err := key.Load(o.tx, key.Summarized(dir), &d); !ok || err != nil {
-		return "", false, err
-	}
-	var span key.TermSpan
-	if _, err := key.Load(o.tx, key.SummaryTerms(), &span); err != nil || !span.Covers(d.Since, o.env.Term) {
-		return "", false, err
+	if _, ok := o.tx.Get(key.Summarized(dir)); !ok {
+		return "", false, nil
 	}
 	b := backfill{Next: "\xff"} // above every key, because keys are UTF-8
 	_, err = key.Load(o.tx, key.Backfill(dir), &b)

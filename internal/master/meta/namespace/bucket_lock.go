@@ -192,3 +192,33 @@ func (b *bucketOp) lockFolder(s *slot, v *version, h hold) error {
 	}
 	return b.tidyPath(s)
 }
+
+// uptimeRecord is the clock that bounds retention periods.
+type uptimeRecord struct {
+	uptime int64
+	used   bool // an object has had a retention period
+}
+
+// Fields implements key.Record. Version 1 exists only after an object has had a retention period.
+func (r *uptimeRecord) Fields(c *wire.Codec) {
+	version := key.VersionSince(c, 1, 2)
+	wire.I64(c, &r.uptime)
+	if version >= 2 {
+		wire.Bool(c, &r.used)
+	} else {
+		r.used = true
+	}
+}
+
+// Uptime returns the stored value of the clock that bounds retention periods. used is false if no
+// object was ever locked.
+func Uptime(tx key.Tx) (uptime int64, used bool, err error) {
+	var r uptimeRecord
+	_, err = key.Load(tx, key.Uptime(), &r)
+	return r.uptime, r.used, err
+}
+
+// SetUptime stores the clock that bounds retention periods.
+func SetUptime(tx key.Tx, uptime int64) {
+	key.Store(tx, key.Uptime(), &uptimeRecord{uptime: uptime, used: true})
+}

@@ -95,8 +95,8 @@ func eachBucket(tx key.Tx, volume ashlar.VolumeID, from string, fn func(name str
 // It reports whether more remain.
 func CopyBuckets(tx key.Tx, volume ashlar.VolumeID) (more bool, err error) {
 	o := &op{tx: tx, name: "create snapshot"}
-	if active, err := key.ActiveCapability(tx); err != nil || active < wire.CapabilityBucketSnapshots || o.snapshots().snapshotsOf(volume).rollingBack {
-		return false, err
+	if o.snapshots().snapshotsOf(volume).rollingBack {
+		return false, nil
 	}
 	v, err := o.volumeOf(&Inode{Volume: volume})
 	if err != nil {
@@ -110,11 +110,8 @@ func CopyBuckets(tx key.Tx, volume ashlar.VolumeID) (more bool, err error) {
 	return budget <= 0, cmp.Or(err, o.damage)
 }
 
-// includeBuckets makes the snapshot that is about to begin include the buckets of its volume, if all nodes can maintain that.
+// includeBuckets makes the snapshot that is about to begin include the buckets of its volume.
 func (o snapshotOp) includeBuckets(v *Volume, s *Snapshot) error {
-	if active, err := key.ActiveCapability(o.tx); err != nil || active < wire.CapabilityBucketSnapshots {
-		return err
-	}
 	if !o.keepsBuckets(s.ID) {
 		key.StoreNumber(o.tx, key.BucketSnapshots(), s.ID)
 	}

@@ -15,12 +15,11 @@ import (
 //
 // A current object has a summary only if S3 has written it and it has one name. Every change of its
 // name, its content version or its S3 metadata deletes the summary. The listing then reads the inode.
-// Files in a summarized directory are the exception: see summarizedDirectory. The summary of an old
+// Files in a summarized directory are the exception: see bucket_directory.go. The summary of an old
 // version never changes.
 type summary struct {
-	// Bucket is the ID of the bucket. After a bucket is removed, an older release may change its
-	// files without deleting their summaries, so a later bucket must not trust them. It is 0 if
-	// the summary was written for a summarized directory.
+	// Bucket is the ID of the bucket. A later bucket in the same directory does not trust the summary.
+	// It is 0 if the summary was written for a summarized directory.
 	Bucket   uint64
 	Inode    ashlar.Inode
 	Size     uint64
@@ -28,8 +27,7 @@ type summary struct {
 	Info     wire.ObjectInfo // without tags, and with no header but versionHeader
 }
 
-// versionHeader holds the version ID in the summary of a current object. It is a header and not a
-// field, so that masters of releases 0.6.0 and 0.7.0 can read the record.
+// versionHeader holds the version ID in the summary of a current object.
 const versionHeader = "version"
 
 func newSummary(bucket uint64, i *Inode, r *objectRecord) *summary {

@@ -26,9 +26,13 @@ type oldVersion struct {
 	Number ashlar.Inode
 }
 
-// Fields implements key.Record. Version 2 is for an imported delete marker.
+// Fields implements key.Record. Only an imported delete marker has the longer version 2.
 func (v *oldVersion) Fields(c *wire.Codec) {
-	imported := key.Extended(c, v.Number != 0)
+	version := uint8(1)
+	if c.Reading() || v.Number != 0 {
+		version = 2
+	}
+	imported := key.VersionSince(c, 1, version) == 2
 	wire.U64(c, &v.ID)
 	wire.U64(c, &v.Inode)
 	wire.I64(c, &v.Time)

@@ -218,7 +218,7 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 	o.put(i)
 	if n.Op != nil {
 		stored := *n.Op
-		stored.If = nil // an older master could not decode it
+		stored.If = nil // the leader has checked the precondition already
 		if b, err := wire.Encode(nil, &stored); err == nil && len(b) <= cutOpMax {
 			r.Op = b
 		}

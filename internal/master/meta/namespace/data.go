@@ -140,10 +140,6 @@ func (o *op) commit(m *wire.Commit) (wire.Message, error) {
 	return o.entry(i), nil
 }
 
-// closedSizeMax is the largest file that a mount of 0.1.0 sends after its close, without wire.CommitClosed.
-// That mount applies one user's remaining space to all its users, so it cannot refuse the write in time.
-const closedSizeMax = 1 << 20
-
 // committable returns the file of a commit if that can be made, with its size
 // afterwards.
 func (o *op) committable(m *wire.Commit) (*Inode, error) {
@@ -164,8 +160,7 @@ func (o *op) committable(m *wire.Commit) (*Inode, error) {
 	}
 	o.noteOutgrown(i, m.Size)
 	o.done = m.Set.Valid&wire.CommitClosed != 0
-	o.maybeClosed = o.oldCloser && m.Size <= closedSizeMax
-	defer func() { o.done, o.maybeClosed = false, false }()
+	defer func() { o.done = false }()
 	return i, o.setSize(i, max(i.Attr.Size, m.Size))
 }
 

@@ -50,22 +50,23 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-func TestAnInodeWithoutFlagsIsRead(t *testing.T) {
-	i := &Inode{Attr: ashlar.Attr{Type: ashlar.TypeDir, Mode: 0o755, Nlink: 2, UID: 7}, Entries: 1, NextCookie: 4}
-	b := key.Encode(i)
-	old := append([]byte{1}, b[1:4]...) // version, type and mode, then the flags
-	old = append(old, b[5:]...)
-	got := new(Inode)
-	if err := key.Decode(old, got); err != nil || !bytes.Equal(key.Encode(got), b) {
-		t.Errorf("%+v, %v", got, err)
-	}
-}
-
-func TestAUsageWithoutLimitsIsRead(t *testing.T) {
-	u := &Usage{Inodes: 3, Bytes: 4}
-	b := key.Encode(u)
-	got := new(Usage)
-	if err := key.Decode(append([]byte{1}, b[17:]...), got); err != nil || *got != *u {
-		t.Errorf("%+v, %v", got, err)
+func TestTheShorterVersionsOfReleasedRecordsAreRead(t *testing.T) {
+	for _, c := range []struct {
+		want, got key.Record
+		version   byte
+		appended  int // bytes that the newest version adds
+	}{
+		{&Usage{Inodes: 3, Bytes: 4, BytesLimit: 5}, new(Usage), 2, 4},
+		{&cutRecord{Inode: 1, Gen: 2, Size: 3, Heads: []ashlar.LayerID{4, 5}}, new(cutRecord), 3, 1},
+		{&mergeRecord{Method: MergeUp}, new(mergeRecord), 1, 9},
+		{&Bucket{ID: 1, Root: 2, Uploads: 3}, new(Bucket), 1, 2},
+		{&trashEntry{Name: "a", InodesLimit: 7}, new(trashEntry), 1, 18},
+		{&uptimeRecord{uptime: 7, used: true}, new(uptimeRecord), 1, 1},
+	} {
+		newest := key.Encode(c.want)
+		old := append([]byte{c.version}, newest[1:len(newest)-c.appended]...)
+		if err := key.Decode(old, c.got); err != nil || !bytes.Equal(key.Encode(c.got), newest) {
+			t.Errorf("read %+v, %v; want %+v", c.got, err, c.want)
+		}
 	}
 }

@@ -90,8 +90,7 @@ func (o *op) applyChanges(m *wire.Journal, apply func(k int) (*wire.Entry, error
 	return r, nil
 }
 
-// journaled evaluates one change of a journal. Clients of releases without wire.Replay also send
-// the changes of a lost session this way, so it checks the few preconditions that a Journal has.
+// journaled evaluates one change of a journal. It checks the few preconditions that a Journal has.
 func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 	var reply wire.Message
 	switch m := j.Body.(type) {

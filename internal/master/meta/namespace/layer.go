@@ -79,7 +79,8 @@ func (o *op) drop(id ashlar.LayerID, groups []ashlar.PGID) error {
 		p.Children = slices.DeleteFunc(p.Children, func(c ashlar.LayerID) bool { return c == id })
 		if len(p.Children) > 0 {
 			key.Store(o.tx, key.Layer(l.Parent), &p)
-			return queueMerge(o.tx, l.Parent, id)
+			key.Store(o.tx, key.Merge(l.Parent), &mergeRecord{MergeUndecided, id})
+			return nil
 		}
 		id, groups = l.Parent, p.Groups
 	}

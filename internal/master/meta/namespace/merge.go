@@ -27,13 +27,9 @@ type mergeRecord struct {
 	Sibling ashlar.LayerID
 }
 
-// Fields implements key.Record. Version 1 is a mark, which all releases read as MergeUp.
+// Fields implements key.Record. Version 1 is a mark, and means MergeUp.
 func (r *mergeRecord) Fields(c *wire.Codec) {
-	version := uint8(2)
-	if !c.Reading() && r.Method == MergeUp {
-		version = 1
-	}
-	if key.VersionSince(c, 1, version) == 2 {
+	if key.VersionSince(c, 1, 2) == 2 {
 		wire.U8(c, &r.Method)
 		wire.U64(c, &r.Sibling)
 	}
@@ -48,17 +44,6 @@ func loadMerge(tx key.Tx, id ashlar.LayerID) (r mergeRecord, ok bool, err error)
 		r.Method = MergeUndecided
 	}
 	return r, ok, err
-}
-
-// queueMerge queues the merge of a layer that has lost one of its two children.
-func queueMerge(tx key.Tx, id, sibling ashlar.LayerID) error {
-	var r mergeRecord
-	active, err := key.ActiveCapability(tx)
-	if active >= wire.CapabilityMergeDown {
-		r = mergeRecord{MergeUndecided, sibling}
-	}
-	key.Store(tx, key.Merge(id), &r)
-	return err
 }
 
 // Merging is a frozen layer with only one child.

@@ -21,9 +21,8 @@ func testLayer(n uint64) ashlar.LayerID {
 	return ashlar.InPartition[ashlar.LayerID](key.VolumePartition, n)
 }
 
-func newStackFixture(t *testing.T, active wire.Capability) *stackFixture {
+func newStackFixture(t *testing.T) *stackFixture {
 	f := &stackFixture{t, op{tx: new(metatest.Mem)}}
-	key.StoreNumber(f.tx, key.Capability(), uint64(active))
 	f.snapshot(1, 2, 7)
 	f.snapshot(2, 4, 7, 8)
 	return f
@@ -56,17 +55,24 @@ func (f *stackFixture) begin(m *Merging, method MergeMethod) bool {
 	return ok
 }
 
-func TestAMergeIsAPlainMarkUntilTheUpgradeIsFinished(t *testing.T) {
-	f := newStackFixture(t, wire.CapabilityMergeDown-1)
+func TestAMergeThatIsStoredAsAMarkCompletesUpwards(t *testing.T) {
+	f := newStackFixture(t)
 	f.check(f.drop(testLayer(3), nil))
-	if v, _ := f.tx.Get(key.Merge(testLayer(1))); string(v) != "\x01" || f.wantMerges(1)[0].Method != MergeUp {
-		t.Errorf("the record is %x", v)
+	key.StoreMark(f.tx, key.Merge(testLayer(1)))
+	m := f.wantMerges(1)[0]
+	if m.Method != MergeUp {
+		t.Fatalf("the merge is %+v", m)
 	}
+	f.check(MergeDone(f.tx, &m, func(ashlar.PGID) bool { return false }))
+	if l, _, err := f.layer(testLayer(2)); l.Parent != 0 || err != nil {
+		t.Errorf("after the merge, the child is %+v, %v", l, err)
+	}
+	f.wantMerges(0)
 }
 
 // I-15
 func TestAnUpwardMergeIsPossibleFromItsStartOn(t *testing.T) {
-	f := newStackFixture(t, wire.CapabilityMergeDown)
+	f := newStackFixture(t)
 	want := func(when string, want bool) {
 		if got, err := MayHaveMergedUp(f.tx, testLayer(1), testLayer(2)); got != want || err != nil {
 			t.Errorf("%s: got %v, %v", when, got, err)
@@ -84,7 +90,7 @@ func TestAnUpwardMergeIsPossibleFromItsStartOn(t *testing.T) {
 
 func TestTheLayerThatAMergeRemovesIsObsoleteFromItsStartOn(t *testing.T) {
 	for method, removed := range map[MergeMethod][]uint64{MergeUp: {1}, MergeDown: {2}, MergePrune: nil} {
-		f := newStackFixture(t, wire.CapabilityMergeDown)
+		f := newStackFixture(t)
 		want := func(when string, obsolete []uint64) {
 			for _, n := range []uint64{1, 2, 4, 5, 99} {
 				if got, err := IsObsolete(f.tx, testLayer(n)); got != slices.Contains(obsolete, n) || err != nil {
@@ -105,7 +111,7 @@ func TestTheLayerThatAMergeRemovesIsObsoleteFromItsStartOn(t *testing.T) {
 }
 
 func TestAMergeWaitsForTheDeletionOfItsSnapshot(t *testing.T) {
-	f := newStackFixture(t, wire.CapabilityMergeDown)
+	f := newStackFixture(t)
 	f.check(f.drop(testLayer(3), []ashlar.PGID{7}))
 	f.wantMerges(0)
 	f.check(DeletionDone(f.tx, 7, []ashlar.LayerID{testLayer(3)}))
@@ -113,7 +119,7 @@ func TestAMergeWaitsForTheDeletionOfItsSnapshot(t *testing.T) {
 }
 
 func TestDeletingAllSnapshotsLeavesABaseLayerUntilTheNextSnapshot(t *testing.T) {
-	f, lags := newStackFixture(t, wire.CapabilityMergeDown), func(ashlar.PGID) bool { return true }
+	f, lags := newStackFixture(t), func(ashlar.PGID) bool { return true }
 	f.check(errors.Join(f.drop(testLayer(3), nil), f.drop(testLayer(5), nil)))
 	list := f.wantMerges(2)
 	if !f.begin(&list[0], MergeDown) || f.begin(&list[1], MergePrune) {

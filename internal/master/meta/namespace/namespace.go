@@ -105,8 +105,6 @@ type Env struct {
 	StepsMax int
 	// Quotas, unless nil, records quotas that disappear with their directories.
 	Quotas QuotaLog
-	// Term is the leader's term.
-	Term uint64
 	// Summarize, unless nil, asks the leader to call the function Summarize for a directory soon.
 	Summarize func(ashlar.Inode)
 	// Spreader, unless nil, gives large objects more than two segments.
@@ -136,8 +134,6 @@ type Call struct {
 	Client ashlar.Incarnation
 	// Given is the number of the inode to be made, 0 for the next one.
 	Given ashlar.Inode
-	// SplitsJournals, OldSnapshotReader and OldCloser are as in wire.Operation.
-	SplitsJournals, OldSnapshotReader, OldCloser bool
 }
 
 // op is an evaluation under way.
@@ -177,17 +173,13 @@ type op struct {
 	snapshotCache snapshotCache
 	client        bool // the operation is a client's, not background work
 	trashWork     trashWork
-
-	oldSnapshotReader bool // as in Call
-	oldCloser         bool // as in Call
-	maybeClosed       bool // an old closer may have reported success already, so no user or group quota refuses the commit
 }
 
 // Evaluate evaluates a call. handled is false, and nothing was done, for a
 // body that is not namespace's. note is empty when nothing was changed.
 func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
-	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true, oldSnapshotReader: call.OldSnapshotReader, oldCloser: call.OldCloser}
-	o.trashWork.now, o.trashWork.splitsJournals = env.Now, call.SplitsJournals
+	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true}
+	o.trashWork.now = env.Now
 	o.incarnation = call.Client
 	reply, handled, err = o.dispatch(call.Body)
 	if !handled || err != nil {

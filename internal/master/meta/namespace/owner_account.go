@@ -95,7 +95,7 @@ func (o ownerOp) inEffect(owner wire.QuotaOwner, u OwnerUsage) wire.OwnerQuota {
 
 // checkFits fails with ashlar.Quota if more inodes or bytes would exceed a limit of an owner. It counts nothing.
 func (o ownerOp) checkFits(owner wire.QuotaOwner, inodes, bytes int64) error {
-	if o.done || o.maybeClosed || o.table() == nil {
+	if o.done || o.table() == nil {
 		return nil
 	}
 	a := *o.accountOf(owner)

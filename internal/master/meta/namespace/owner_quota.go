@@ -138,8 +138,7 @@ func (o ownerOp) getRoom(m *wire.GetRoom) (wire.Message, error) {
 }
 
 // limitStatFS adds user and group quotas to the reply to wire.StatFS. Any limit on inodes makes clients
-// of all releases leave the creation of inodes to the leader. Clients before 0.13.0 also learn
-// here by how much a file can grow.
+// leave the creation of inodes to the leader.
 func (o ownerOp) limitStatFS(r *wire.StatFSReply, i *Inode) {
 	if o.limitsInodes() {
 		r.InodesLeft = min(r.InodesLeft, math.MaxUint64-1)

@@ -10,7 +10,6 @@ import (
 // it is unreadable until the freeze ends, and then gets the second head.
 //
 // The record of the second head names the pending copy. The record of any other top layer has a parent.
-// A master before 0.12.0 overwrites the record, so that the copy stays unreadable.
 
 // BeginFreeze records a freeze of a file or holder, unless one is pending. It returns the heads.
 func BeginFreeze(tx key.Tx, i *Inode) ([]ashlar.LayerID, error) {

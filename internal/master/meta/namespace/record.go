@@ -31,13 +31,11 @@ type Inode struct {
 }
 
 func (i *Inode) Fields(c *wire.Codec) {
-	v := key.VersionSince(c, 1, 2) // 1 had no flags
+	key.Version(c, 2)
 	a := &i.Attr
 	wire.U8(c, &a.Type)
 	wire.U16(c, &a.Mode)
-	if v >= 2 {
-		wire.U8(c, &a.Flags)
-	}
+	wire.U8(c, &a.Flags)
 	wire.U32(c, &a.Nlink)
 	wire.U32(c, &a.UID)
 	wire.U32(c, &a.GID)
@@ -141,15 +139,11 @@ type Usage struct {
 	OwnerTable uint32
 }
 
+// Fields implements key.Record. Version 2 has no owner table.
 func (u *Usage) Fields(c *wire.Codec) {
-	v := uint8(2) // older releases can read it
-	if c.Reading() || u.OwnerTable != 0 {
-		v = 3
-	}
-	if v = key.VersionSince(c, 1, v); v >= 2 { // 1 had no limits
-		wire.U64(c, &u.InodesLimit)
-		wire.U64(c, &u.BytesLimit)
-	}
+	v := key.VersionSince(c, 2, 3)
+	wire.U64(c, &u.InodesLimit)
+	wire.U64(c, &u.BytesLimit)
 	wire.U64(c, &u.Inodes)
 	wire.U64(c, &u.Bytes)
 	if v >= 3 {
@@ -189,21 +183,16 @@ type cutRecord struct {
 // cutOpMax bounds the operation in a cutRecord, in bytes.
 const cutOpMax = 64 << 10
 
+// Fields implements key.Record. Version 3 has no KeepsVersion.
 func (r *cutRecord) Fields(c *wire.Codec) {
-	v := uint8(3)
-	if c.Reading() || r.KeepsVersion {
-		v = 4
-	}
-	v = key.VersionSince(c, 1, v) // 1 had no operation, 2 no heads; 4 stands for KeepsVersion
-	r.KeepsVersion = v == 4
+	v := key.VersionSince(c, 3, 4)
 	wire.U64(c, &r.Inode)
 	wire.U64(c, &r.Gen)
 	wire.U64(c, &r.Size)
-	if v >= 2 {
-		wire.Blob(c, &r.Op, cutOpMax)
-	}
-	if v >= 3 {
-		wire.U64s(c, &r.Heads, wire.HeadsMax)
+	wire.Blob(c, &r.Op, cutOpMax)
+	wire.U64s(c, &r.Heads, wire.HeadsMax)
+	if v >= 4 {
+		wire.Bool(c, &r.KeepsVersion)
 	}
 }
 

@@ -13,8 +13,7 @@ type Retention struct {
 	Until   int64            // operation time
 }
 
-// Fields implements key.Record. Version 1 is a mark. Releases that write only marks never decode
-// the record.
+// Fields implements key.Record. Version 1 is a mark.
 func (r *Retention) Fields(c *wire.Codec) {
 	if key.VersionSince(c, 1, 2) >= 2 {
 		wire.U64(c, &r.Session)

@@ -267,8 +267,6 @@ func (o snapshotOp) checkAccessible(i *Inode) error {
 	case !o.client:
 	case IsHolder(i) || o.trash().inTrash(i):
 		return o.fail(ashlar.Stale, "")
-	case o.oldSnapshotReader && i.Parent == 0 && wire.InSnapshot(i.Attr.Inode): // it would send changes of a file that it has not sent
-		return o.fail(ashlar.Stale, "")
 	case o.snapshotsOf(i.Volume).rollingBack:
 		return o.reject(ashlar.NotReady, rollbackInProgress)
 	}

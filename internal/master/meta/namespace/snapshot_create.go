@@ -200,7 +200,6 @@ func BeginSnapshot(tx key.Tx, now int64, n *NeedSnapshot) (*Snapshot, error) {
 	s.Root = ashlar.InPartition[ashlar.Inode](o.snapshots().snapshotsOf(n.Volume).state.takeSlot(all), uint64(v.Root))
 	o.snapshots().storeSnapshot(s)
 	o.snapshots().storeSnapshotState(n.Volume, append(all, s), dir)
-	o.snapshots().guardSnapshots()
 	if n.Rollback != 0 {
 		err = cmp.Or(o.snapshots().beginRollback(v, n, s.ID), o.snapshots().noteRollback(n))
 	}

@@ -174,7 +174,6 @@ func (o snapshotOp) passOn(volume ashlar.VolumeID, v key.Versioned, id, previous
 func (o snapshotOp) removeSnapshot(s *Snapshot, rest []*Snapshot) {
 	o.tx.Delete(key.Snapshot(s.Volume, s.Slot()))
 	o.tx.Delete(key.SnapshotWork(s.Volume, s.Slot()))
-	o.guardSnapshots()
 	o.storeSnapshotState(s.Volume, rest, o.snapshotsOf(s.Volume).state.Dir)
 	if _, exists := o.tx.Get(key.Volume(s.Volume)); !exists && len(rest) == 0 {
 		o.tx.Delete(key.SnapshotState(s.Volume))

@@ -41,7 +41,11 @@ type rollback struct {
 
 // Fields implements key.Record. Version 2 is for a rollback with buckets.
 func (r *rollback) Fields(c *wire.Codec) {
-	r.Buckets = key.Extended(c, r.Buckets)
+	version := uint8(1)
+	if c.Reading() || r.Buckets {
+		version = 2
+	}
+	r.Buckets = key.VersionSince(c, 1, version) == 2
 	wire.U64(c, &r.Target)
 	wire.U64(c, &r.Safety)
 	wire.Blob(c, &r.Next, wire.IndexCursorMax)

@@ -22,7 +22,7 @@ func (o snapshotOp) involvesBuckets(id ashlar.VolumeID, v *Volume, target uint64
 		return found, err
 	case found:
 		return false, ashlar.E(o.name, ashlar.Busy, v.Name, errors.New("the volume holds an S3 bucket, and the snapshot lacks its versions and object locks, "+
-			"because it was taken before `ashlar upgrade finish`; copy the files back with `ashlar snapshot restore`"))
+			"because an earlier release took it; copy the files back with `ashlar snapshot restore`"))
 	case !o.keepsBuckets(target):
 		return false, nil
 	}

@@ -25,8 +25,6 @@ const (
 type trashWork struct {
 	// now is the leader's time of day. A journal replaces Env.Now with the time of its client.
 	now int64
-	// splitsJournals is as in Call.
-	splitsJournals bool
 
 	// replacing says that the operation gives the names that it deletes to other files.
 	replacing bool
@@ -156,11 +154,6 @@ func (o trashOp) admittingVolume(i *Inode) (*Volume, bool) {
 	if o.known != nil || o.trashOf(i.Volume).Retention == 0 {
 		return nil, false
 	}
-	if o.predicted && !o.trashWork.splitsJournals { // the journal must fit, because its client has reported it as done
-		if o.trashWork.bytes += variableBytes(i); o.trashWork.bytes > trashBytesMax {
-			return nil, false
-		}
-	}
 	v, err := o.volumeOf(i)
 	if err != nil || !isImageVolume(v) {
 		return v, err == nil
@@ -226,7 +219,7 @@ func (o trashOp) trashOrDestroy(i *Inode) {
 	}
 	o.countGone(i)
 	i.Attr.Project = 0
-	if m.Writable { // a leader of an earlier release finds the inode, and must not change its size
+	if m.Writable { // the size of a trashed file must not change
 		i.Attr.Flags |= ashlar.WriteOnce
 	}
 	o.put(i)

@@ -30,7 +30,7 @@ func (o trashOp) purge(v ashlar.VolumeID, e *trashEntry) (freed uint64) {
 		return 0
 	}
 	i := o.inodeIfAny(e.Inode)
-	if i == nil { // a leader of an earlier release has deleted the orphan
+	if i == nil { // metadata from a mixed-release cluster can have a mark without its inode
 		o.tx.Delete(key.Trashed(e.Inode))
 		return 0
 	}

@@ -68,7 +68,7 @@ type removal struct {
 
 // Fields implements key.Record. Version 1 has no removal.
 func (e *trashEntry) Fields(c *wire.Codec) {
-	extended := key.Extended(c, e.removal != removal{})
+	extended := key.VersionSince(c, 1, 2) == 2
 	e.fields(c)
 	wire.U64(c, &e.Inode)
 	wire.U64(c, &e.Parent)

@@ -7,7 +7,7 @@ import (
 )
 
 // trashVolume moves a volume into the trash, and reports whether it did. The volume still uses its
-// pool, so that a leader of an earlier release does not delete the pool under it.
+// pools, so they cannot be deleted.
 func (o trashOp) trashVolume(id ashlar.VolumeID, v *Volume, root *Inode) bool {
 	t := o.trashOf(id)
 	if t.Retention == 0 || isImageVolume(v) || root.Entries == 0 && t.Entries == 0 {
