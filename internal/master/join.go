@@ -64,7 +64,7 @@ func (m *Master) place() (*identity, *wire.Risk, error) {
 	}
 	if existing {
 		return nil, c.waitingProblem("its directory is empty, and the cluster has no leader to rebuild it from",
-			"start the masters that have metadata; if they are not a majority, see docs/operations/lose-quorum.md"), nil
+			"start the masters that have metadata; if they are not a majority, see docs/operations/master-recovery.md"), nil
 	}
 	first := m.firstMembers()
 	if c.wasReplaced() || !slices.ContainsFunc(first, func(mem consensus.Member) bool { return mem.Name == c.Name }) {

@@ -41,7 +41,7 @@ const (
 	lostDiskPage = "docs/operations/lost-data.md#a-lost-disk-returns"
 	setAsideNext = "to give that metadata up, stop every master, rename master/ in its data directory, and start it again"
 	restoreNext  = setAsideNext + "; then run `ashlar metadata restore`; see " + restorePage
-	behindNext   = "start a master that has the current metadata, if one is left; if a majority of the masters is lost, see docs/operations/lose-quorum.md; " + restoreNext
+	behindNext   = "start a master that has the current metadata, if one is left; if a majority of the masters is lost, see docs/operations/master-recovery.md; " + restoreNext
 	damagedNext  = "the master rebuilds itself from another master; check its disk; " +
 		"if no other master has the metadata, keep this master's directory and see " + recoveryPage
 	onlyMasterNext = "no other master has the metadata, so the damaged files are left unchanged; " + restoreNext

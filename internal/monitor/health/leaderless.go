@@ -161,14 +161,14 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 	case len(missing) > 0 && empty+len(missing) == voters:
 		s.Needed = voters
 		risk(fmt.Sprintf("there is no leader: %d of %d masters respond, and the first start of a cluster needs all of them", empty, voters),
-			"start "+strings.Join(missing, ", ")+"; if this cluster is not new, see docs/operations/lose-quorum.md")
+			"start "+strings.Join(missing, ", ")+"; if this cluster is not new, see docs/operations/master-recovery.md")
 	case answer < s.Needed:
 		next := "see the problems that the masters report"
 		if len(missing) > 0 {
 			next = "start " + strings.Join(missing, ", ")
 		}
 		risk(fmt.Sprintf("there is no leader: %d of %d masters respond, %d are needed", answer, voters, s.Needed),
-			next+"; if you cannot restore a majority, see docs/operations/lose-quorum.md"+forceAdvice(masters))
+			next+"; if you cannot restore a majority, see docs/operations/master-recovery.md"+forceAdvice(masters))
 	case len(leaders) > 0:
 		risk(fmt.Sprintf("the masters report %s as their leader, but it does not respond in time", strings.Join(leaders, ", ")),
 			"if the leader has failed, another is elected within seconds; if the problem persists, check the leader's log and the network from this machine to it")
@@ -220,7 +220,7 @@ func forceAdviceIfEmpty(masters []MasterWord, needed int) string {
 		}
 	}
 	if advice := forceAdvice(masters); advice != "" && len(masters)-empty < needed {
-		return "; if the other masters have permanently lost their metadata, see docs/operations/lose-quorum.md" + advice
+		return "; if the other masters have permanently lost their metadata, see docs/operations/master-recovery.md" + advice
 	}
 	return ""
 }

@@ -9,7 +9,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The masters have no leader. The cluster serves no requests."
-          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-quorum.md"
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/master-recovery.md"
       - alert: AshlarUnreachable
         expr: max by (cluster) (up{job="ashlar-cluster"}) == 0
         for: 2m
@@ -44,7 +44,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Some data has had only one replica for 15 minutes."
-          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"
       - alert: AshlarPoolFillsUp
         expr: max by (cluster, pool) (predict_linear(ashlar_pool_usable_free_bytes[6h], 86400)) < 0 and max by (cluster, pool) (ashlar_pool_usable_free_bytes / ashlar_pool_usable_bytes) < 0.3
         for: 30m
@@ -86,7 +86,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Pool {{ $labels.pool }} has been missing replicas for an hour."
-          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"
       - alert: AshlarTierDegraded
         expr: max by (cluster, pool) (label_replace(ashlar_problem{kind="shards_degraded"}, "pool", "$1", "subject", "(.*)")) > 0
         for: 60m
@@ -107,7 +107,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} is down or unresponsive."
-          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"
       - alert: AshlarLeaderChanges
         expr: max by (cluster) (changes(ashlar_master_term[30m])) > 5
         for: 1m

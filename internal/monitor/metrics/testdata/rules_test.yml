@@ -12,7 +12,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, cluster: a}
-            exp_annotations: {summary: "The masters have no leader. The cluster serves no requests.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-quorum.md"}
+            exp_annotations: {summary: "The masters have no leader. The cluster serves no requests.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/master-recovery.md"}
   - interval: 1m
     input_series:
       - {series: 'up{job="ashlar-cluster",cluster="a",instance="n1"}', values: 0x300}
@@ -38,15 +38,15 @@ tests:
             exp_annotations: {summary: "Some data in pool a is unavailable for reading or writing.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"}
   - interval: 1m
     input_series:
-      - {series: 'ashlar_problem{kind="groups_one_copy",subject="a",runbook="operations/node-away.md"}', values: 1x300}
-      - {series: 'ashlar_problem{kind="groups_degraded",subject="b",runbook="operations/node-away.md"}', values: 1x300}
+      - {series: 'ashlar_problem{kind="groups_one_copy",subject="a",runbook="operations/lose-a-node.md"}', values: 1x300}
+      - {series: 'ashlar_problem{kind="groups_degraded",subject="b",runbook="operations/lose-a-node.md"}', values: 1x300}
     alert_rule_test:
       - {alertname: AshlarOneCopyLeft, eval_time: 14m}
       - alertname: AshlarOneCopyLeft
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: critical, subject: a}
-            exp_annotations: {summary: "Some data has had only one replica for 15 minutes.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
+            exp_annotations: {summary: "Some data has had only one replica for 15 minutes.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_pool_usable_free_bytes{pool="a"}', values: 1000-1x300}
@@ -124,7 +124,7 @@ tests:
         eval_time: 70m
         exp_alerts:
           - exp_labels: {severity: warning, pool: a}
-            exp_annotations: {summary: "Pool a has been missing replicas for an hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
+            exp_annotations: {summary: "Pool a has been missing replicas for an hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_node_up{node="n1"}', values: 1x300}
@@ -136,7 +136,7 @@ tests:
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: warning, node: n1}
-            exp_annotations: {summary: "n1 is down or unresponsive.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
+            exp_annotations: {summary: "n1 is down or unresponsive.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_master_term{cluster="a"}', values: 1+1x300}
@@ -216,7 +216,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'ashlar_problem{kind="smb",subject="n1",runbook="operations/smb.md"}', values: 1x300}
-      - {series: 'ashlar_problem{kind="node_down",subject="n2",runbook="operations/node-away.md"}', values: 1x300}
+      - {series: 'ashlar_problem{kind="node_down",subject="n2",runbook="operations/lose-a-node.md"}', values: 1x300}
     alert_rule_test:
       - {alertname: AshlarProblem, eval_time: 9m}
       - alertname: AshlarProblem
