@@ -13,7 +13,7 @@ import (
 )
 
 // secretClientComment starts a line of a backup's configuration that names a client with the cluster secret.
-// It is a comment, because the client is no setting, and so that earlier releases read the file.
+// It is a comment, because the client is no setting.
 const secretClientComment = "# connected with the cluster secret: "
 
 // secretClientComments returns the lines for the clients that are connected now.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 )
 
 // exportedRecords maps the configuration records, by their name up to the first variable, to their kind.
@@ -79,14 +80,14 @@ func TestEveryOptionOfAWorkflowIsASetting(t *testing.T) {
 		renamed       string
 	}{
 		{admin.PoolOptions{}, pool{}, "Force Provisional"},
-		{admin.TierOptions{}, tier{}, "Force"},
-		{admin.VolumeOptions{}, volume{}, "Policy"},
-		{admin.VolumeChange{}, volume{}, "Policy Rename"},
-		{admin.ScrubSettings{}, scrub{}, "Off"},
+		{admin.TierOptions{}, schema.Tier{}, "Force"},
+		{admin.VolumeOptions{}, schema.Volume{}, "Policy"},
+		{admin.VolumeChange{}, schema.Volume{}, "Policy Rename"},
+		{admin.ScrubSettings{}, schema.Scrub{}, "Off"},
 		{admin.MetadataBackupSettings{}, metadataBackup{}, "Force"},
 		{admin.KeyOptions{}, key{}, ""},
 		{client.CreateImage{}, image{}, ""},
-		{client.Limits{}, quota{}, ""},
+		{client.Limits{}, schema.Quota{}, ""},
 		{client.Limits{}, ownerQuota{}, ""},
 	} {
 		for f := range reflect.TypeOf(c.options).Fields() {

@@ -12,14 +12,15 @@ import (
 	"strconv"
 
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 )
 
 // decode sets the fields of a struct that raw has. Its errors do not quote texts, which may be secrets.
 func decode(raw rawItem, v reflect.Value) (first error) {
-	fields := fieldsOf(v.Type())
+	fields := membersOf(v.Type())
 	for _, key := range slices.Sorted(maps.Keys(raw)) {
 		var err error
-		if i := slices.IndexFunc(fields, func(f field) bool { return f.key == key }); i < 0 {
+		if i := slices.IndexFunc(fields, func(f member) bool { return f.key == key }); i < 0 {
 			var known []string
 			for _, f := range fields {
 				known = append(known, f.key)
@@ -35,7 +36,7 @@ func decode(raw rawItem, v reflect.Value) (first error) {
 	return first
 }
 
-func decodeValue(raw any, f field, v reflect.Value) error {
+func decodeValue(raw any, f member, v reflect.Value) error {
 	switch to := v.Addr().Interface().(type) {
 	case *[]netip.Prefix:
 		return decodeNetworks(raw, to)
@@ -88,7 +89,7 @@ func decodeAddress(raw any, to encoding.TextUnmarshaler, expected string) error 
 // decodeNetworks also accepts an address, as the network that has only that address.
 func decodeNetworks(raw any, to *[]netip.Prefix) error {
 	var texts []string
-	if err := decodeList(raw, field{}, reflect.ValueOf(&texts).Elem()); err != nil {
+	if err := decodeList(raw, member{}, reflect.ValueOf(&texts).Elem()); err != nil {
 		return err
 	}
 	*to = make([]netip.Prefix, len(texts))
@@ -114,7 +115,7 @@ func decodeTable(raw any, v reflect.Value) error {
 	v.Set(reflect.MakeMap(v.Type()))
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		value := reflect.New(v.Type().Elem()).Elem()
-		if err := decodeValue(settings[key], field{}, value); err != nil {
+		if err := decodeValue(settings[key], member{}, value); err != nil {
 			return fmt.Errorf("%s: %w", quoteKey(key), err)
 		}
 		v.SetMapIndex(reflect.ValueOf(key), value)
@@ -122,7 +123,7 @@ func decodeTable(raw any, v reflect.Value) error {
 	return nil
 }
 
-func decodeList(raw any, f field, v reflect.Value) error {
+func decodeList(raw any, f member, v reflect.Value) error {
 	elements, ok := raw.([]any)
 	if !ok {
 		return errors.New("expected a list in square brackets")
@@ -149,7 +150,7 @@ func decodeText(raw any) (string, error) {
 	return "", errors.New("expected a text in quotes")
 }
 
-func decodeNumber(raw any, f field, v reflect.Value) error {
+func decodeNumber(raw any, f member, v reflect.Value) error {
 	text := fmt.Sprint(raw)
 	n, err := strconv.ParseUint(text, 10, 64)
 	switch {
@@ -171,12 +172,7 @@ func decodeNumber(raw any, f field, v reflect.Value) error {
 	case err != nil:
 		return errors.New("expected a whole number that is not negative")
 	}
-	switch {
-	case v.CanUint() && !v.OverflowUint(n):
-		v.SetUint(n)
-	case v.CanInt() && int64(n) >= 0 && !v.OverflowInt(int64(n)):
-		v.SetInt(int64(n))
-	default:
+	if !field.SetNumber(v, n) {
 		return fmt.Errorf("%s is too large", text)
 	}
 	return nil

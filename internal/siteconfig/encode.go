@@ -12,6 +12,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 )
 
 // table is an item in the form in which it is written and compared.
@@ -32,7 +34,7 @@ type list struct {
 // encode returns the settings of a struct that differ from their defaults, and those that always selects.
 func encode(v reflect.Value, always func(key string) bool) (t table) {
 	standard := defaultOf(v.Type())
-	for _, f := range fieldsOf(v.Type()) {
+	for _, f := range membersOf(v.Type()) {
 		value := v.FieldByIndex(f.index)
 		if always(f.key) || !reflect.DeepEqual(value.Interface(), standard.FieldByIndex(f.index).Interface()) {
 			t.add(f.key, f, value)
@@ -41,7 +43,7 @@ func encode(v reflect.Value, always func(key string) bool) (t table) {
 	return t
 }
 
-func (t *table) add(key string, f field, v reflect.Value) {
+func (t *table) add(key string, f member, v reflect.Value) {
 	if v = reflect.Indirect(v); !v.IsValid() || (v.Kind() == reflect.Slice || v.Kind() == reflect.String) && v.Len() == 0 {
 		return
 	}
@@ -50,14 +52,14 @@ func (t *table) add(key string, f field, v reflect.Value) {
 		keys := v.MapKeys()
 		slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
 		for _, k := range keys {
-			t.settings = append(t.settings, setting{key + "." + quoteKey(k.String()), literal(field{}, v.MapIndex(k))})
+			t.settings = append(t.settings, setting{key + "." + quoteKey(k.String()), literal(member{}, v.MapIndex(k))})
 		}
 	case isTable(v.Type()):
 		for _, s := range encode(v, func(string) bool { return false }).settings {
 			t.settings = append(t.settings, setting{key + "." + s.key, s.value})
 		}
 	case v.Kind() == reflect.Slice && isTable(v.Type().Elem()):
-		l, first := list{key: key}, fieldsOf(v.Type().Elem())[0].key
+		l, first := list{key: key}, membersOf(v.Type().Elem())[0].key
 		for i := range v.Len() {
 			l.tables = append(l.tables, encode(v.Index(i), func(key string) bool { return key == first }))
 		}
@@ -99,7 +101,7 @@ func (t *table) flatten() []setting {
 }
 
 // literal returns a value in TOML.
-func literal(f field, v reflect.Value) string {
+func literal(f member, v reflect.Value) string {
 	switch value := v.Interface().(type) {
 	case encoding.TextMarshaler:
 		text, _ := value.MarshalText() // addresses have no errors
@@ -117,7 +119,7 @@ func literal(f field, v reflect.Value) string {
 		}
 		return "[" + strings.Join(elements, ", ") + "]"
 	case f.unit != 0:
-		return quote(durationText(time.Duration(v.Int()) * f.unit))
+		return quote(field.FormatDuration(time.Duration(v.Int()) * f.unit))
 	case v.CanUint():
 		return unsignedLiteral(v.Uint(), f.size)
 	case v.CanInt():
@@ -130,32 +132,10 @@ func unsignedLiteral(n uint64, size bool) string {
 	if int64(n) < 0 { // TOML has no such integer
 		return quote(strconv.FormatUint(n, 10))
 	}
-	unit := ""
-	for _, larger := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if size && n != 0 && n%1024 == 0 {
-			n, unit = n/1024, larger
-		}
+	if size && n != 0 && n%1024 == 0 {
+		return quote(field.FormatSize(n))
 	}
-	if unit == "" {
-		return strconv.FormatUint(n, 10)
-	}
-	return quote(strconv.FormatUint(n, 10) + unit)
-}
-
-// durationText returns a text such as 1d12h.
-func durationText(d time.Duration) (text string) {
-	for _, u := range []struct {
-		name   string
-		length time.Duration
-	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"m", time.Minute}} {
-		if d >= u.length {
-			text, d = text+strconv.FormatInt(int64(d/u.length), 10)+u.name, d%u.length
-		}
-	}
-	if d != 0 || text == "" {
-		text += d.String()
-	}
-	return text
+	return strconv.FormatUint(n, 10)
 }
 
 // binaryKey is the only key of an inline table that stands for a text that is not UTF-8.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 )
 
 // reread writes an item and parses it again.
@@ -18,7 +19,7 @@ func reread[T any](t *testing.T, k *kind[T], item *T) *T {
 	t.Helper()
 	var b strings.Builder
 	encoded := k.encode(item)
-	encoded.write(&b, k.name, "[["+k.name+"]]", "")
+	encoded.write(&b, k.name, k.header(), "")
 	f, err := Parse("file", []byte(b.String()))
 	if err != nil {
 		t.Fatalf("%v in:\n%s", err, &b)
@@ -36,7 +37,7 @@ func FuzzAnyTextAndNumberSurvive(f *testing.F) {
 	}
 	f.Add("", ^uint64(0))
 	f.Fuzz(func(t *testing.T, text string, n uint64) {
-		want := &quota{Volume: "v" + text, Path: text, Bytes: n, Inodes: n}
+		want := &schema.Quota{Volume: "v" + text, Path: text, Bytes: n, Inodes: n}
 		if got := reread(t, quotaKind, want); *got != *want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
@@ -64,7 +65,7 @@ func TestNestedSettingsSurvive(t *testing.T) {
 	if got := reread(t, targetKind, target); !reflect.DeepEqual(got, target) {
 		t.Errorf("got %+v, want %+v", got, target)
 	}
-	p := &pool{Name: "p", Domain: "rack", RepairAfter: 49*time.Hour + 1500*time.Millisecond, ImageTrash: new(time.Duration(0))}
+	p := &pool{Pool: schema.Pool{Name: "p", Domain: "rack", RepairAfter: 49*time.Hour + 1500*time.Millisecond, ImageTrash: new(time.Duration(0))}}
 	if got := reread(t, poolKind, p); !reflect.DeepEqual(got, p) {
 		t.Errorf("got %+v, want %+v", got, p)
 	}

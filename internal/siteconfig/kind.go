@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
@@ -29,16 +30,9 @@ type kindInfo struct {
 	name  string
 	stage Stage
 
-	// required lists the settings that every item of a file must have.
-	required []string
-	// kept lists the settings that keep their value if a file omits them. Others return to their default.
-	kept []string
-	// assigned are like kept, but are exported only if the cluster has given them a value.
-	assigned []string
-	// secrets are like kept, but are never shown in a difference, and exported only on request.
-	secrets []string
-	// fixed lists the settings that cannot change.
-	fixed []string
+	// These lists name the settings that are [field.Required], [field.Kept], [field.Secret] and [field.Fixed],
+	// in a kind that has no table.
+	required, kept, secrets, fixed []string
 
 	// rehearsed means that put writes only to cluster.docs, so a run on an overlay validates the change.
 	rehearsed bool
@@ -84,6 +78,14 @@ func onUpdate[T any](compare func(was, now *T) weakening.Effects) func(context.C
 
 func (k *kind[T]) single() bool { return k.nameOf == nil }
 
+// header returns the first line of an item.
+func (k *kind[T]) header() string {
+	if k.single() {
+		return "[" + k.name + "]"
+	}
+	return "[[" + k.name + "]]"
+}
+
 func (k *kind[T]) names(item *T) (name, id string) {
 	if k.single() {
 		return "", ""
@@ -94,11 +96,22 @@ func (k *kind[T]) names(item *T) (name, id string) {
 	return name, name
 }
 
+// has reports whether a setting has one of some traits.
+func (k *kind[T]) has(key string, traits field.Trait) bool {
+	for _, m := range membersOf(reflect.TypeFor[T]()) {
+		if m.key == key && m.row != nil {
+			return m.row.Has(traits)
+		}
+	}
+	in := func(list []string, t field.Trait) bool { return traits&t != 0 && slices.Contains(list, key) }
+	return in(k.required, field.Required) || in(k.kept, field.Kept) || in(k.secrets, field.Secret) || in(k.fixed, field.Fixed)
+}
+
 // decode returns an item of a file. It takes the omitted settings that are kept from have.
 func (k *kind[T]) decode(raw rawItem, have *T) (*T, error) {
 	v := defaultOf(reflect.TypeFor[T]())
-	for _, f := range fieldsOf(v.Type()) {
-		if have != nil && (slices.Contains(k.kept, f.key) || slices.Contains(k.assigned, f.key) || slices.Contains(k.secrets, f.key)) {
+	for _, f := range membersOf(v.Type()) {
+		if have != nil && k.has(f.key, field.Kept|field.Assigned|field.Secret) {
 			v.FieldByIndex(f.index).Set(reflect.ValueOf(have).Elem().FieldByIndex(f.index))
 		}
 	}
@@ -106,14 +119,14 @@ func (k *kind[T]) decode(raw rawItem, have *T) (*T, error) {
 }
 
 func (k *kind[T]) encode(item *T) table {
-	return encode(reflect.ValueOf(item).Elem(), func(key string) bool { return slices.Contains(k.kept, key) || slices.Contains(k.required, key) })
+	return encode(reflect.ValueOf(item).Elem(), func(key string) bool { return k.has(key, field.Kept|field.Required) })
 }
 
 func (k *kind[T]) identify(raw rawItem) (name, id string, err error) {
 	item, err := k.decode(raw, nil)
-	for _, key := range k.required {
-		if raw[key] == nil && err == nil {
-			err = fmt.Errorf("the setting %s is missing", key)
+	for _, m := range membersOf(reflect.TypeFor[T]()) {
+		if raw[m.key] == nil && err == nil && k.has(m.key, field.Required) {
+			err = fmt.Errorf("the setting %s is missing", m.key)
 		}
 	}
 	name, id = k.names(item)
@@ -125,17 +138,13 @@ func (k *kind[T]) export(ctx context.Context, c *cluster, secrets bool, b *strin
 	if err != nil {
 		return err
 	}
-	header := "[[" + k.name + "]]"
-	if k.single() {
-		header = "[" + k.name + "]"
-	}
 	for i := range items {
 		if k.blank != nil && k.blank(&items[i]) {
 			continue
 		}
 		t := k.encode(&items[i])
-		t.settings = slices.DeleteFunc(t.settings, func(s setting) bool { return !secrets && slices.Contains(k.secrets, s.key) })
-		t.write(b, k.name, header, "")
+		t.settings = slices.DeleteFunc(t.settings, func(s setting) bool { return !secrets && k.has(s.key, field.Secret) })
+		t.write(b, k.name, k.header(), "")
 	}
 	return nil
 }
@@ -194,10 +203,13 @@ func (k *kind[T]) review(ctx context.Context, r *review, have *T) error {
 			return nil
 		}
 		for _, d := range r.change.Settings {
-			if slices.Contains(k.fixed, d.Key) {
+			if k.has(d.Key, field.Fixed) {
 				return errors.New(d.Key + " cannot be changed; correct the file, or remove the item from the cluster first")
 			}
 		}
+	}
+	if err := validate(reflect.ValueOf(want).Elem()); err != nil {
+		return err
 	}
 	if k.weakens != nil {
 		effects, err := k.weakens(ctx, r, want, have)
@@ -262,7 +274,7 @@ func (k *kind[T]) compare(want, have *T) (differences []Difference) {
 		if d.File == d.Cluster {
 			continue
 		}
-		if slices.Contains(k.secrets, key) {
+		if k.has(key, field.Secret) {
 			d.File, d.Cluster = hiddenSecret, hiddenSecret
 		}
 		differences = append(differences, d)

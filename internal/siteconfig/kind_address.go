@@ -3,7 +3,6 @@ package siteconfig
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -12,11 +11,8 @@ import (
 )
 
 var addressKind = &kind[admin.Address]{
-	kindInfo: kindInfo{
-		name: "address", stage: Services,
-		required: []string{"address", "interface"}, fixed: []string{"address", "interface", "routed"},
-	},
-	nameOf: func(a *admin.Address) string { return a.Net.Addr().String() },
+	kindInfo: kindInfo{name: "address", stage: Services},
+	nameOf:   func(a *admin.Address) string { return a.Net.Addr().String() },
 	read: func(ctx context.Context, c *cluster) ([]admin.Address, error) {
 		all, _, err := admin.ReadAddresses(ctx, c.docs)
 		return all, err
@@ -36,15 +32,8 @@ var addressKind = &kind[admin.Address]{
 		return nil
 	},
 	check: func(ctx context.Context, r *review, want, have *admin.Address) error {
-		switch _, err := address.Parse(want.Net.String()); {
-		case err != nil:
+		if _, err := address.Parse(want.Net.String()); err != nil || have != nil {
 			return err
-		case !address.InterfaceRE.MatchString(want.Interface):
-			return fmt.Errorf("invalid interface %q: give its name as `ip link` shows it", want.Interface)
-		case !address.PoolRE.MatchString(want.Pool):
-			return fmt.Errorf("invalid pool %q: use at most 63 letters, digits, dots, hyphens and underscores", want.Pool)
-		case have != nil:
-			return nil
 		}
 		return r.live.conn.CheckFloatingAddress(ctx, want.Net.Addr())
 	},
@@ -63,7 +52,7 @@ var addressKind = &kind[admin.Address]{
 }
 
 var zoneKind = &kind[admin.Zone]{
-	kindInfo: kindInfo{name: "dns", stage: Services, required: []string{"name", "servers"}, rehearsed: true},
+	kindInfo: kindInfo{name: "dns", stage: Services, rehearsed: true},
 	nameOf: func(z *admin.Zone) string {
 		if name, err := dns.ParseName(z.Name); err == nil {
 			return name
@@ -85,13 +74,8 @@ var zoneKind = &kind[admin.Zone]{
 }
 
 func checkZone(ctx context.Context, r *review, want, _ *admin.Zone) error {
-	switch {
-	case want.Policy != admin.ZoneConnections && want.Policy != admin.ZoneRoundRobin:
-		return fmt.Errorf("invalid policy %q: expected %s or %s", want.Policy, admin.ZoneConnections, admin.ZoneRoundRobin)
-	case want.TTL > admin.ZoneTTLMax:
-		return fmt.Errorf("ttl must be at most %d seconds", admin.ZoneTTLMax)
-	case len(want.Servers) < 1 || len(want.Servers) > admin.ZoneServersMax:
-		return fmt.Errorf("servers must list 1 to %d floating addresses", admin.ZoneServersMax)
+	if len(want.Servers) == 0 {
+		return errors.New("servers must list a floating address")
 	}
 	all, _, err := admin.ReadAddresses(ctx, r.live.docs)
 	for _, addr := range want.Servers {

@@ -42,7 +42,7 @@ var directoryPoolKind = &kind[directoryPool]{
 // needAssignablePool fails unless a directory or an existing volume can get a pool.
 func (r *review) needAssignablePool(name string) error {
 	r.change.Notes = append(r.change.Notes, "existing files stay in their pools")
-	return cmp.Or(r.needPool(name), r.needUpgrade("assigning a pool"))
+	return r.needPool(name)
 }
 
 func readDirectoryPools(ctx context.Context, c *cluster) (all []directoryPool, _ error) {

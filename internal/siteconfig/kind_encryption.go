@@ -43,8 +43,8 @@ var encryptionKind = &kind[encryptionSettings]{
 }
 
 func checkEncryption(ctx context.Context, r *review, want, have *encryptionSettings) error {
-	if err := r.needUpgrade("encryption"); err != nil || have.Required || !want.Required {
-		return err
+	if have.Required || !want.Required {
+		return nil
 	}
 	return r.live.conn.CheckEncryption(ctx)
 }

@@ -117,12 +117,9 @@ var portalKind = &kind[admin.Portal]{
 }
 
 var targetKind = &kind[admin.Target]{
-	kindInfo: kindInfo{
-		name: "target", stage: Services,
-		required: []string{"name"}, kept: []string{"id"}, await: awaitTargets,
-	},
-	nameOf: func(t *admin.Target) string { return t.Name },
-	fold:   strings.ToLower,
+	kindInfo: kindInfo{name: "target", stage: Services, await: awaitTargets},
+	nameOf:   func(t *admin.Target) string { return t.Name },
+	fold:     strings.ToLower,
 	read: readTargets(func(ctx context.Context, c *cluster, all *admin.Targets) (targets []admin.Target, _ error) {
 		for _, t := range all.List {
 			if err := units.PinIdentities(ctx, c.sources, t, c.warn); err != nil {

@@ -9,32 +9,28 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-var errOldLeader = errors.New("the leading master's release lacks this setting; upgrade the masters first")
+var errNotReported = errors.New("the status of the cluster lacks these settings; try again")
 
-type scrub struct {
-	Every     time.Duration `json:"every"`
-	Bandwidth uint64        `json:"bandwidth"`
-}
-
-var scrubKind = &kind[scrub]{
-	kindInfo: kindInfo{name: "scrub", stage: Services, kept: []string{"every", "bandwidth"}},
-	read: func(_ context.Context, c *cluster) ([]scrub, error) {
+var scrubKind = &kind[schema.Scrub]{
+	kindInfo: kindInfo{name: "scrub", stage: Services},
+	read: func(_ context.Context, c *cluster) ([]schema.Scrub, error) {
 		if s := c.status.Scrub; s != nil {
-			return []scrub{{fromSeconds(s.Every), s.Bandwidth}}, nil
+			return []schema.Scrub{{Every: schema.FromSeconds(s.Every), Bandwidth: s.Bandwidth}}, nil
 		}
 		return nil, nil
 	},
-	clean: func(_ context.Context, _ *review, want, have *scrub) error {
+	clean: func(_ context.Context, _ *review, want, have *schema.Scrub) error {
 		if have == nil {
-			return errOldLeader
+			return errNotReported
 		}
 		want.Bandwidth = cmp.Or(want.Bandwidth, have.Bandwidth)
-		return cmp.Or(checkInterval("every", want.Every), checkBandwidth("bandwidth", want.Bandwidth))
+		return checkBandwidth("bandwidth", want.Bandwidth)
 	},
-	put: func(ctx context.Context, c *cluster, want, have *scrub) error {
+	put: func(ctx context.Context, c *cluster, want, have *schema.Scrub) error {
 		return c.conn.SetScrub(ctx, admin.ScrubSettings{Every: want.Every, Off: want.Every == 0, Bandwidth: ifChanged(want.Bandwidth, have.Bandwidth)})
 	},
 }
@@ -49,21 +45,24 @@ var metadataBackupKind = &kind[metadataBackup]{
 	kindInfo: kindInfo{name: "metadata_backup", stage: Services, kept: []string{"interval", "keep"}},
 	read: func(_ context.Context, c *cluster) ([]metadataBackup, error) {
 		if s := c.status.MetadataBackup; s != nil {
-			return []metadataBackup{{fromSeconds(s.Interval), s.Keep, s.Directory}}, nil
+			return []metadataBackup{{schema.FromSeconds(s.Interval), s.Keep, s.Directory}}, nil
 		}
 		return nil, nil
 	},
 	check: func(ctx context.Context, r *review, want, have *metadataBackup) error {
 		switch {
 		case have == nil:
-			return errOldLeader
+			return errNotReported
 		case want.Keep < 1 || want.Keep > wire.MetadataBackupsMax:
 			return fmt.Errorf("keep must be between 1 and %d", wire.MetadataBackupsMax)
 		case want.Directory != "" && !path.IsAbs(want.Directory):
 			return errors.New("directory must be an absolute path")
 		}
-		if err := checkInterval("interval", want.Interval); err != nil || want.Keep >= have.Keep {
-			return err
+		if err := schema.CheckInterval(want.Interval); err != nil {
+			return fmt.Errorf("interval %w", err)
+		}
+		if want.Keep >= have.Keep {
+			return nil
 		}
 		backups, err := r.live.conn.MetadataBackups(ctx)
 		if err == nil && len(backups) > want.Keep {

@@ -16,7 +16,7 @@ import (
 
 var exportKind = &kind[admin.Export]{
 	kindInfo: kindInfo{
-		name: "export", stage: Services, required: []string{"volume", "rules"}, rehearsed: true,
+		name: "export", stage: Services, rehearsed: true,
 		await: func(ctx context.Context, c *admin.Conn) error { return c.AwaitExports(ctx) },
 	},
 	nameOf: func(e *admin.Export) string { return e.Volume + ":" + rooted(e.Path) },

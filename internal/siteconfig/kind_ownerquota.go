@@ -1,7 +1,6 @@
 package siteconfig
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,7 +40,7 @@ func ownerQuotaKind(name string, group bool) *kind[ownerQuota] {
 			case want.Bytes == nil && want.Inodes == nil:
 				return errors.New("give bytes, inodes or both")
 			}
-			return cmp.Or(r.needVolume(want.Volume), r.needUpgrade("a user or group quota"))
+			return r.needVolume(want.Volume)
 		},
 		put: func(ctx context.Context, c *cluster, want, have *ownerQuota) error {
 			v, err := c.volume(ctx, want.Volume)

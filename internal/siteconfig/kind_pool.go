@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -39,55 +40,31 @@ var diskKind = &kind[disk]{
 		}
 		i := slices.IndexFunc(r.disks, func(d ashlar.DiskStatus) bool { return ashlar.DiskID(d.ID) == have.id })
 		r.ifValid = append(r.ifValid, func() { r.disks[i].Labels = want.Labels })
-		return checkNames("label", want.Labels...)
+		return schema.CheckLabels(want.Labels)
 	},
 	put: func(ctx context.Context, c *cluster, want, have *disk) error {
 		return c.conn.SetDiskLabels(ctx, have.id, want.Labels)
 	},
 }
 
-func checkNames(what string, names ...string) error {
-	if len(names) > wire.LabelsMax {
-		return fmt.Errorf("at most %d %ss are allowed", wire.LabelsMax, what)
-	}
-	for _, name := range names {
-		if !config.ValidName(name) {
-			return fmt.Errorf("invalid %s %q: %s", what, name, config.NameRule)
-		}
-	}
-	return nil
-}
-
 type pool struct {
-	Name            string        `json:"name"`
-	Replicas        uint8         `json:"replicas"`
-	WriteMin        uint8         `json:"write_min"`
-	Domain          string        `json:"domain"`
-	Labels          []string      `json:"labels"`
-	RepairAfter     time.Duration `json:"repair_after"`
-	RepairBandwidth uint64        `json:"repair_bandwidth"`
-	// ImageTrash is nil if the pool has never had an image.
-	ImageTrash *time.Duration `json:"image_trash"`
-
+	schema.Pool
 	trashEntries uint64
 	options      admin.PoolOptions // the replicas and write-min to request, and the consent to them
 }
 
 func (p *pool) redundancy() wire.Redundancy {
-	domain, _ := ashlar.ParseDomain(p.Domain) // checkPool reports an invalid one
+	domain, _ := ashlar.ParseDomain(p.Domain) // validate reports an invalid one
 	return wire.Redundancy{Replicas: p.Replicas, WriteMin: p.WriteMin, Domain: domain}
 }
 
 var poolKind = &kind[pool]{
-	kindInfo: kindInfo{
-		name: "pool", stage: Storage, required: []string{"name"},
-		kept: []string{"replicas", "write_min", "domain", "repair_after", "repair_bandwidth", "image_trash"},
-	},
-	nameOf: func(p *pool) string { return p.Name },
-	read:   readPools,
-	clean:  cleanPool,
-	check:  checkPool,
-	put:    putPool,
+	kindInfo: kindInfo{name: "pool", stage: Storage},
+	nameOf:   func(p *pool) string { return p.Name },
+	read:     readPools,
+	clean:    cleanPool,
+	check:    checkPool,
+	put:      putPool,
 }
 
 // cleanPool gives the omitted settings of a pool the values that the masters will choose. The request leaves
@@ -114,31 +91,21 @@ func cleanPool(_ context.Context, r *review, want, have *pool) error {
 	return nil
 }
 
-// fromSeconds converts a duration of the status.
-func fromSeconds(s float64) time.Duration {
-	return time.Duration(s * float64(time.Second)).Round(time.Millisecond)
-}
-
 func readPools(_ context.Context, c *cluster) ([]pool, error) {
 	return convert(c.status.Pools, func(s *ashlar.PoolStatus) pool {
-		p := pool{
-			Name: s.Name, Replicas: uint8(s.Replicas), WriteMin: uint8(s.WriteMin), Domain: s.Domain, Labels: s.Labels,
-			RepairAfter: fromSeconds(s.Repair.After), RepairBandwidth: s.Repair.Limit,
-		}
+		p := pool{Pool: schema.PoolOf(s)}
 		if i := slices.IndexFunc(c.status.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == s.Name }); i >= 0 {
 			trash := c.status.Images[i].Trash
-			p.ImageTrash, p.trashEntries = new(fromSeconds(trash.Retention)), trash.Entries
+			p.ImageTrash, p.trashEntries = new(schema.FromSeconds(trash.Retention)), trash.Entries
 		}
 		return p
 	}), nil
 }
 
 func checkPool(_ context.Context, r *review, want, have *pool) error {
-	switch _, known := ashlar.ParseDomain(want.Domain); {
-	case !known:
-		return fmt.Errorf("invalid domain %q: expected disk, node or rack", want.Domain)
-	case want.Replicas < 1 || want.Replicas > ashlar.ReplicasMax:
-		return fmt.Errorf("replicas must be between 1 and %d", ashlar.ReplicasMax)
+	switch {
+	case want.Replicas < 1:
+		return errors.New("replicas must be at least 1")
 	case want.WriteMin < 1 || want.WriteMin > want.Replicas:
 		return errors.New("write_min must be between 1 and the number of replicas")
 	}
@@ -146,9 +113,7 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 	if warning := LabelWarning(want.Labels, r.disks); warning != "" {
 		r.change.Notes = append(r.change.Notes, "warning: "+warning)
 	}
-	err := cmp.Or(checkNames("name", want.Name), checkNames("label", want.Labels...),
-		checkInterval("repair_after", want.RepairAfter), checkBandwidth("repair_bandwidth", want.RepairBandwidth))
-	err = cmp.Or(err, r.checkDomains(want, have))
+	err := cmp.Or(checkBandwidth("repair_bandwidth", want.RepairBandwidth), r.checkDomains(want, have))
 	if r.imagePools[want.Name] = err == nil && want.ImageTrash != nil; err != nil || have == nil {
 		return err
 	}
@@ -181,21 +146,14 @@ func (r *review) checkDomains(want, have *pool) error {
 
 // LabelWarning returns a warning if no disk has all labels of a pool, and otherwise "".
 func LabelWarning(labels []string, disks []ashlar.DiskStatus) string {
-	if len(labels) == 0 || countDomains(&pool{Labels: labels}, disks, nil) > 0 {
+	if len(labels) == 0 || countDomains(&pool{Pool: schema.Pool{Labels: labels}}, disks, nil) > 0 {
 		return ""
 	}
 	return fmt.Sprintf("no disk has all labels of the pool (%s), so the pool cannot place or replace replicas; "+
 		"correct the labels, or label disks with `ashlar disk set`", strings.Join(labels, ", "))
 }
 
-// checkInterval and checkBandwidth also accept 0.
-func checkInterval(key string, d time.Duration) error {
-	if d != 0 && (d < wire.IntervalMin || d > wire.IntervalMax || d%time.Millisecond != 0) {
-		return fmt.Errorf("%s must be between %s and %s, in whole milliseconds", key, durationText(wire.IntervalMin), durationText(wire.IntervalMax))
-	}
-	return nil
-}
-
+// checkBandwidth also accepts 0.
 func checkBandwidth(key string, n uint64) error {
 	if n != 0 && n < wire.BandwidthMin {
 		return fmt.Errorf("%s must be at least %s", key, config.FormatSize(wire.BandwidthMin))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 )
 
 // reviewPool reviews the settings of a pool in a cluster of three nodes that has a volume.
@@ -27,7 +28,7 @@ func reviewPool(t *testing.T, settings string, have *pool, o Options) (*pool, er
 }
 
 func TestLessRedundancyNeedsForce(t *testing.T) {
-	have := &pool{Name: "p", Domain: "node", Replicas: 3, WriteMin: 2}
+	have := &pool{Pool: schema.Pool{Name: "p", Domain: "node", Replicas: 3, WriteMin: 2}}
 	for settings, less := range map[string]bool{
 		"replicas = 2": true, "write_min = 1": true, "domain = 'disk'": true, "write_min = 3": false, "domain = 'rack'": false,
 	} {
@@ -46,9 +47,9 @@ func TestAPoolOfAFileGetsNoMoreReplicasThanFailureDomains(t *testing.T) {
 		refused  bool
 	}{
 		{"replicas = 4", nil, true},
-		{"replicas = 4", &pool{Name: "p", Domain: "node", Replicas: 3, WriteMin: 2}, true},
-		{"domain = 'node'", &pool{Name: "p", Domain: "disk", Replicas: 4, WriteMin: 2}, true},
-		{"replicas = 4", &pool{Name: "p", Domain: "node", Replicas: 4, WriteMin: 2}, false},
+		{"replicas = 4", &pool{Pool: schema.Pool{Name: "p", Domain: "node", Replicas: 3, WriteMin: 2}}, true},
+		{"domain = 'node'", &pool{Pool: schema.Pool{Name: "p", Domain: "disk", Replicas: 4, WriteMin: 2}}, true},
+		{"replicas = 4", &pool{Pool: schema.Pool{Name: "p", Domain: "node", Replicas: 4, WriteMin: 2}}, false},
 		{"replicas = 4, domain = 'disk'", nil, false},
 		{"replicas = 4, labels = ['later']", nil, false},
 	} {
@@ -59,7 +60,7 @@ func TestAPoolOfAFileGetsNoMoreReplicasThanFailureDomains(t *testing.T) {
 }
 
 func TestOmittedRedundancyIsLeftToTheMasters(t *testing.T) {
-	two := &pool{Name: "p", Domain: "node", Replicas: 2, WriteMin: 1}
+	two := &pool{Pool: schema.Pool{Name: "p", Domain: "node", Replicas: 2, WriteMin: 1}}
 	for _, x := range []struct {
 		settings           string
 		have               *pool

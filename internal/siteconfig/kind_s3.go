@@ -35,11 +35,6 @@ var s3Kind = &kind[s3Settings]{
 		return []s3Settings{{days, proxies}}, err
 	},
 	check: func(ctx context.Context, r *review, want, have *s3Settings) error {
-		if len(want.TrustedProxies) > 0 && len(have.TrustedProxies) == 0 {
-			if err := r.needUpgrade("trusted_proxies"); err != nil {
-				return err
-			}
-		}
 		if err := admin.CheckTrustedProxies(want.TrustedProxies); err != nil {
 			return err
 		}
@@ -52,7 +47,7 @@ var s3Kind = &kind[s3Settings]{
 				return fmt.Errorf("bucket %s has a longer default retention; shorten that first", b.Name)
 			}
 		}
-		if err = cmp.Or(err, r.needUpgrade("max_retention_days")); err == nil {
+		if err == nil {
 			r.retentionDays = want.MaxRetentionDays
 		}
 		return err
@@ -81,11 +76,8 @@ func (b *bucket) options() admin.BucketOptions {
 }
 
 var bucketKind = &kind[bucket]{
-	kindInfo: kindInfo{
-		name: "bucket", stage: Services,
-		required: []string{"name", "volume", "path"}, kept: []string{"versioning", "owner", "location"}, fixed: []string{"volume", "path"},
-	},
-	nameOf: func(b *bucket) string { return b.Name },
+	kindInfo: kindInfo{name: "bucket", stage: Services},
+	nameOf:   func(b *bucket) string { return b.Name },
 	read: func(ctx context.Context, c *cluster) ([]bucket, error) {
 		all, err := c.conn.Buckets(ctx)
 		return convert(all, func(b *admin.BucketInfo) bucket { return bucket{*b} }), err
@@ -115,19 +107,12 @@ func (f *File) Buckets() (all []admin.BucketInfo) {
 
 func checkBucket(ctx context.Context, r *review, want, have *bucket) error {
 	switch {
-	case !slices.Contains([]admin.Versioning{admin.VersioningOff, admin.VersioningEnabled, admin.VersioningSuspended}, want.Versioning):
-		return fmt.Errorf("invalid versioning %q: expected off, enabled or suspended", want.Versioning)
 	case want.ObjectLock && want.Versioning != admin.VersioningEnabled:
 		return errors.New(`object_lock needs versioning = "enabled"`)
 	case have != nil && have.ObjectLock && !want.ObjectLock:
 		return errors.New("object lock cannot be turned off; write object_lock = true")
 	case have != nil && have.Versioning != admin.VersioningOff && want.Versioning == admin.VersioningOff:
 		return errors.New(`versioning cannot be turned off; write versioning = "suspended"`)
-	}
-	if want.ACLs && (have == nil || !have.ACLs) || want.PublicAccessBlock != nil && (have == nil || have.PublicAccessBlock == nil) {
-		if err := r.needUpgrade("acls or public_access_block"); err != nil {
-			return err
-		}
 	}
 	options := want.options()
 	limit, err := r.live.conn.MaxRetentionDays(ctx)
@@ -334,9 +319,6 @@ func checkS3Key(ctx context.Context, r *review, want, have *s3Key) (err error) {
 	}
 	if volume, _, creates := strings.Cut(want.CreateIn, ":"); creates {
 		err = r.needVolume(volume)
-	}
-	if want.DataOnly {
-		err = cmp.Or(err, r.needUpgrade("data_only"))
 	}
 	switch {
 	case err != nil:

@@ -54,7 +54,7 @@ var smbKind = &kind[smbServer]{
 		if err != nil || want.SID == have.SID {
 			return err
 		}
-		if err := cmp.Or(admin.CheckSMBSID(want.SID), r.needUpgrade("sid")); err != nil || !have.served {
+		if err := admin.CheckSMBSID(want.SID); err != nil || !have.served {
 			return err
 		}
 		return r.risky("with another SID, local users lose their rights to the files that they have written here")
@@ -170,7 +170,7 @@ var smbPrivilegeKind = &kind[admin.SMBGrant]{
 }
 
 var shareKind = &kind[admin.Share]{
-	kindInfo: kindInfo{name: "share", stage: Services, required: []string{"name", "volume", "path"}, assigned: []string{"team_gid"}, rehearsed: true},
+	kindInfo: kindInfo{name: "share", stage: Services, rehearsed: true},
 	nameOf:   func(s *admin.Share) string { return s.Name },
 	fold:     func(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) },
 	read:     func(ctx context.Context, c *cluster) ([]admin.Share, error) { return admin.ReadShares(ctx, c.docs) },

@@ -6,54 +6,39 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 )
 
-type tier struct {
-	Pool     string        `json:"pool"`
-	Code     string        `json:"code"`
-	Labels   []string      `json:"labels"`
-	After    time.Duration `json:"after"`
-	Compress bool          `json:"compress"`
-}
-
-var tierKind = &kind[tier]{
-	kindInfo: kindInfo{name: "tier", stage: Storage, required: []string{"pool", "code"}, kept: []string{"after"}},
-	nameOf:   func(t *tier) string { return t.Pool },
+var tierKind = &kind[schema.Tier]{
+	kindInfo: kindInfo{name: "tier", stage: Storage},
+	nameOf:   func(t *schema.Tier) string { return t.Pool },
 	read:     readTiers,
-	clean: func(_ context.Context, _ *review, want, _ *tier) error {
+	clean: func(_ context.Context, _ *review, want, _ *schema.Tier) error {
 		code, err := admin.ParseTierCode(want.Code)
 		want.Code, want.After = code.String(), cmp.Or(want.After, admin.DefaultTierAfter)
 		return err
 	},
 	check: checkTier,
-	put: func(ctx context.Context, c *cluster, want, _ *tier) error {
-		return c.conn.SetTier(ctx, want.Pool, admin.TierOptions{Code: want.code(), Labels: want.Labels, After: want.After, Compress: want.Compress, Force: c.force})
+	put: func(ctx context.Context, c *cluster, want, _ *schema.Tier) error {
+		return c.conn.SetTier(ctx, want.Pool, want.Options(c.force))
 	},
 }
 
-// code returns the zero value if the code is invalid.
-func (t *tier) code() admin.TierCode {
-	code, _ := admin.ParseTierCode(t.Code)
-	return code
-}
-
 // readTiers leaves out the tiers that have no settings or are being removed.
-func readTiers(_ context.Context, c *cluster) (all []tier, _ error) {
+func readTiers(_ context.Context, c *cluster) (all []schema.Tier, _ error) {
 	for _, s := range c.status.Tiers {
 		if s.State == admin.TierOn || s.State == admin.TierFlushing {
-			all = append(all, tier{s.Pool, s.Code, s.Labels, fromSeconds(s.AfterSeconds), s.Compress})
+			all = append(all, schema.TierOf(s))
 		}
 	}
 	return all, nil
 }
 
-func checkTier(ctx context.Context, r *review, want, have *tier) error {
-	err := cmp.Or(r.needPool(want.Pool), r.needUpgrade("a cold tier"), checkNames("label", want.Labels...), checkInterval("after", want.After))
-	if err != nil {
+func checkTier(ctx context.Context, r *review, want, have *schema.Tier) error {
+	if err := r.needPool(want.Pool); err != nil {
 		return err
 	}
 	if !slices.Contains(admin.TierCodes(), want.Code) {
@@ -64,13 +49,13 @@ func checkTier(ctx context.Context, r *review, want, have *tier) error {
 		live, _ := readPools(ctx, r.live) // it reads only the status
 		p = &live[slices.IndexFunc(live, func(p pool) bool { return p.Name == want.Pool })]
 	}
-	if err := want.checkLayout(p, r.disks, r.live.status.Nodes); err != nil {
+	if err := checkLayout(want, p, r.disks, r.live.status.Nodes); err != nil {
 		return err
 	}
 	if s, _ := admin.FindTier(r.live.status, want.Pool); s.State == admin.TierRemoving {
 		return r.risky("setting the tier cancels its removal")
 	}
-	if have != nil && want.code().Parity < have.code().Parity {
+	if have != nil && want.Options(false).Code.Parity < have.Options(false).Code.Parity {
 		return r.risky(fmt.Sprintf("with the code %s instead of %s, the encoded data survives fewer failures", want.Code, have.Code))
 	}
 	return nil
@@ -78,17 +63,17 @@ func checkTier(ctx context.Context, r *review, want, have *tier) error {
 
 // checkLayout fails if the pool's replicas or the disks cannot protect the code. The masters make the
 // final decision, because only they know which disks share a drive.
-func (t *tier) checkLayout(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) error {
-	code := t.code()
+func checkLayout(t *schema.Tier, p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) error {
+	code := t.Options(false).Code
 	if p.Replicas <= code.Parity {
 		return fmt.Errorf("the code %v needs a pool with at least %d replicas", code, code.Parity+1)
 	}
-	holders := &pool{Domain: p.Domain, Labels: p.Labels}
+	holders := *p
 	if len(t.Labels) > 0 {
 		holders.Labels = t.Labels
 	}
 	places := 0
-	for _, n := range disksByDomain(holders, disks, nodes) {
+	for _, n := range disksByDomain(&holders, disks, nodes) {
 		places += min(n, int(code.Parity))
 	}
 	if shards := int(code.Data + code.Parity); places < shards {
@@ -113,11 +98,11 @@ func (f *File) fitTier(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeSt
 		if t.Pool != p.Name {
 			return false
 		}
-		err := t.checkLayout(p, disks, nodes)
+		err := checkLayout(t, p, disks, nodes)
 		if err == nil {
 			return false
 		}
-		if unlabeled := (&tier{Code: t.Code}); unlabeled.checkLayout(p, disks, nodes) == nil {
+		if checkLayout(&schema.Tier{Code: t.Code}, p, disks, nodes) == nil {
 			notes = append(notes, fmt.Sprintf("the cold tier of pool %s uses the pool's disks, because too few have the labels %q", p.Name, t.Labels))
 			delete(raw, "labels")
 			return false

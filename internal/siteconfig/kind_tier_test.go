@@ -12,7 +12,7 @@ import (
 
 // threeByTwo has three nodes, each with a hard disk and another disk, and the pool p with three replicas.
 func threeByTwo(tiers ...ashlar.TierStatus) *ashlar.Status {
-	st := &ashlar.Status{Pools: []ashlar.PoolStatus{{Name: "p", Replicas: 3, Domain: "node"}}, Tiers: tiers, Upgrade: &ashlar.UpgradeStatus{}}
+	st := &ashlar.Status{Pools: []ashlar.PoolStatus{{Name: "p", Replicas: 3, Domain: "node"}}, Tiers: tiers}
 	for _, node := range []string{"a", "b", "c"} {
 		id := uint32(len(st.Disks) + 1)
 		st.Disks = append(st.Disks, ashlar.DiskStatus{ID: id, Node: node, State: "ok", Labels: []string{"hdd"}}, ashlar.DiskStatus{ID: id + 1, Node: node, State: "ok"})

@@ -1,6 +1,10 @@
 package siteconfig
 
-import "regexp"
+import (
+	"regexp"
+
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
+)
 
 // Kubernetes creates, expands and deletes its volumes and snapshots, so a file's list of them is soon
 // outdated. Apply therefore neither creates nor resizes them, and Diff does not list them as extra.
@@ -17,4 +21,4 @@ var (
 
 func (i *image) ownedByKubernetes() bool { return csiImage.MatchString(i.Name) }
 
-func (q *quota) ownedByKubernetes() bool { return csiDirectory.MatchString(q.Path) }
+func isKubernetesQuota(q *schema.Quota) bool { return csiDirectory.MatchString(q.Path) }

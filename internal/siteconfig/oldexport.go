@@ -2,6 +2,8 @@ package siteconfig
 
 import "bytes"
 
+// Users keep exported files, and site backups contain one, so the files of every release are stored data.
+
 // The first lines of an export. Exports before 0.16.0 lack the second.
 const (
 	exportHeading = "# The configuration of an Ashlar cluster, for `ashlar config apply`.\n"

@@ -206,11 +206,3 @@ func (r *review) needSource(ctx context.Context, source string) error {
 	_, err := r.rehearsal.sources.SourceInfo(ctx, source)
 	return err
 }
-
-// needUpgrade fails if a node lacks a capability of this release.
-func (r *review) needUpgrade(setting string) error {
-	if u := r.live.status.Upgrade; u == nil || len(u.Outdated) > 0 {
-		return fmt.Errorf("%s needs the current release on all nodes; see `ashlar upgrade status`", setting)
-	}
-	return nil
-}

@@ -279,7 +279,7 @@ func (s *State) OmitRevoked(ctx context.Context, call func(ctx context.Context, 
 		return nil
 	}
 	var now wire.TrustNow
-	if err := call(ctx, &wire.WatchTrust{}, &now); err != nil && !errors.Is(err, ashlar.Unsupported) { // an older leader has no keys
+	if err := call(ctx, &wire.WatchTrust{}, &now); err != nil {
 		return err
 	}
 	maps.DeleteFunc(s.Logins, func(_ string, l Login) bool { return l.Salt == "" && Revoked(&now.Trust, l.Key) })

@@ -1,0 +1,42 @@
+// Package schema declares each configurable object once, as a table with one row for each setting. See package
+// field for the columns, and "Adding a setting" in docs/internals/tour.md.
+package schema
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+)
+
+// All has the rows of all tables.
+var All = slices.Concat(
+	Pools.Fields, Tiers.Fields, Volumes.Fields, Quotas.Fields, Scrubs.Fields,
+	Addresses.Fields, Zones.Fields,
+	Exports.Fields, ExportRules.Fields, Shares.Fields, ShareParameters.Fields, Buckets.Fields,
+	Targets.Fields, LUNs.Fields, IOLimits.Fields,
+)
+
+// words converts constants to the Choices of a row.
+func words[S ~string](constants ...S) (all []string) {
+	for _, c := range constants {
+		all = append(all, string(c))
+	}
+	return all
+}
+
+// satisfies returns a check that fails with a rule.
+func satisfies[V any](valid func(V) bool, rule string) field.Check {
+	return field.Valid(func(v V) error {
+		if !valid(v) {
+			return errors.New(rule)
+		}
+		return nil
+	})
+}
+
+// between returns a check of a range, which includes its limits.
+func between[V cmp.Ordered](least, most V, rule string) field.Check {
+	return satisfies(func(v V) bool { return least <= v && v <= most }, rule)
+}
