@@ -1,10 +1,11 @@
 // Package ashlar defines the types that all parts of Ashlar share: identifiers, limits, file
-// attributes, layouts, cluster status and errors. Ashlar is a highly available store for files and
+// attributes, layouts, locks and errors. Ashlar is a highly available store for files and
 // block devices.
 //
 // This package does not connect to a cluster, and it imports only the standard library. Use
 // [github.com/ashlarfs/ashlar/client] to read and write files and images, and
-// [github.com/ashlarfs/ashlar/admin] to administer a cluster.
+// [github.com/ashlarfs/ashlar/admin] to administer a cluster. The status of a cluster and the other
+// reports are in [github.com/ashlarfs/ashlar/report].
 //
 // # Errors
 //

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -75,7 +76,7 @@ func wantKind(t *testing.T, action string, err error, kind ashlar.Kind) {
 	}
 }
 
-func (c cluster) status() *ashlar.Status {
+func (c cluster) status() *report.Status {
 	st, err := c.conn.Status(c.Ctx)
 	c.Check(err)
 	return st
@@ -83,7 +84,7 @@ func (c cluster) status() *ashlar.Status {
 
 func (c cluster) testSession(t *testing.T) {
 	sessions := func() int {
-		return len(slices.DeleteFunc(c.status().Sessions, func(s ashlar.SessionState) bool { return s.Name != "tester" }))
+		return len(slices.DeleteFunc(c.status().Sessions, func(s report.SessionState) bool { return s.Name != "tester" }))
 	}
 	ExampleConn_Status()
 	if n := sessions(); n != 0 {
@@ -113,9 +114,9 @@ func (c cluster) testSession(t *testing.T) {
 
 func (c cluster) testVolumesAndPools(t *testing.T) {
 	ctx, conn := c.Ctx, c.conn
-	pool := func() ashlar.PoolStatus {
+	pool := func() report.PoolStatus {
 		pools := c.status().Pools
-		return pools[slices.IndexFunc(pools, func(p ashlar.PoolStatus) bool { return p.Name == "fast" })]
+		return pools[slices.IndexFunc(pools, func(p report.PoolStatus) bool { return p.Name == "fast" })]
 	}
 	c.Check(conn.CreatePool(ctx, "fast", admin.PoolOptions{Labels: []string{"ssd"}}))
 	c.Check(conn.UpdatePool(ctx, "fast", admin.PoolOptions{RepairAfter: time.Hour}))
@@ -277,7 +278,7 @@ func (c cluster) testRemoveNode(t *testing.T) {
 	c.Check(conn.DrainGateway(ctx, "n1", true))
 	c.Check(conn.DrainGateway(ctx, "n2", true))
 	drained, err := conn.DrainNode(ctx, "n3")
-	if !errors.Is(err, ashlar.Busy) || drained != (admin.NodeRoles{}) || slices.ContainsFunc(c.status().Nodes, func(n ashlar.NodeStatus) bool { return n.Drain }) {
+	if !errors.Is(err, ashlar.Busy) || drained != (admin.NodeRoles{}) || slices.ContainsFunc(c.status().Nodes, func(n report.NodeStatus) bool { return n.Drain }) {
 		t.Errorf("drain the last gateway: %+v, %v, nodes %+v", drained, err, c.status().Nodes)
 	}
 	c.Check(conn.DrainGateway(ctx, "n1", false))

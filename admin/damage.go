@@ -8,12 +8,13 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Damage lists the files and images that have unreadable or ambiguous blocks, by their current names.
 // It needs masters of 0.12.0 or later.
-func (c *Conn) Damage(ctx context.Context) (*ashlar.Damage, error) {
-	list := &ashlar.Damage{Files: []ashlar.DamagedFile{}}
+func (c *Conn) Damage(ctx context.Context) (*report.Damage, error) {
+	list := &report.Damage{Files: []report.DamagedFile{}}
 	for m := new(wire.ListDamaged); ; {
 		var page wire.DamagedFiles
 		if err := c.wire().Call(ctx, m, &page); err != nil {

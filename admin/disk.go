@@ -10,17 +10,18 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // FindDisk returns the disk with the given ID from st. It fails with [ashlar.NotExist] if there is
 // none.
-func FindDisk(st *ashlar.Status, id ashlar.DiskID) (ashlar.DiskStatus, error) {
+func FindDisk(st *report.Status, id ashlar.DiskID) (report.DiskStatus, error) {
 	for _, d := range st.Disks {
 		if d.ID == uint32(id) {
 			return d, nil
 		}
 	}
-	return ashlar.DiskStatus{}, cmderr.Hintf(ashlar.E("disk", ashlar.NotExist, fmt.Sprint(id), nil), "`ashlar disk list` lists all disks")
+	return report.DiskStatus{}, cmderr.Hintf(ashlar.E("disk", ashlar.NotExist, fmt.Sprint(id), nil), "`ashlar disk list` lists all disks")
 }
 
 // SetDiskLabels replaces the labels by which pools select a disk.
@@ -44,13 +45,13 @@ func (c *Conn) UndrainDisk(ctx context.Context, id ashlar.DiskID) error {
 
 // DrainProgress is called each time [Conn.WaitDiskDrained] or [Conn.WaitNodeDrained] polls the
 // cluster. It receives the current status and the number of replicas and shard sets that remain to be moved.
-type DrainProgress func(st *ashlar.Status, groupsLeft int)
+type DrainProgress func(st *report.Status, groupsLeft int)
 
 // WaitDiskDrained waits until a disk holds no replica and no shard. If ctx ends first, it returns ctx.Err().
 // It fails with [ashlar.NotExist] for an unknown disk. The progress function may be nil.
 func (c *Conn) WaitDiskDrained(ctx context.Context, id ashlar.DiskID, progress DrainProgress) error {
-	selected := func(d ashlar.DiskStatus) bool { return d.ID == uint32(id) }
-	return c.waitDrained(ctx, selected, progress, func(st *ashlar.Status) error {
+	selected := func(d report.DiskStatus) bool { return d.ID == uint32(id) }
+	return c.waitDrained(ctx, selected, progress, func(st *report.Status) error {
 		if !slices.ContainsFunc(st.Disks, selected) {
 			return ashlar.E("disk", ashlar.NotExist, fmt.Sprint(id), nil)
 		}
@@ -60,9 +61,9 @@ func (c *Conn) WaitDiskDrained(ctx context.Context, id ashlar.DiskID, progress D
 
 // waitDrained waits until the selected disks are empty. It calls exists with the first status only,
 // because an empty disk may be removed during the wait.
-func (c *Conn) waitDrained(ctx context.Context, selected func(ashlar.DiskStatus) bool, progress DrainProgress, exists func(*ashlar.Status) error) error {
+func (c *Conn) waitDrained(ctx context.Context, selected func(report.DiskStatus) bool, progress DrainProgress, exists func(*report.Status) error) error {
 	first := true
-	_, err := c.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
+	_, err := c.WaitStatus(ctx, func(st *report.Status) (bool, error) {
 		if first {
 			first = false
 			if err := exists(st); err != nil {

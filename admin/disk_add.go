@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // diskJoinTimeout is how long a node may take to register a disk that it has opened.
@@ -35,14 +36,14 @@ type NewDisk struct {
 //
 // Only an empty directory is formatted. The directory may instead contain one of the node's own disks
 // that is offline, or a removed disk without data. AddDisk changes no other directory.
-func (c *Conn) AddDisk(ctx context.Context, node string, disk NewDisk) (ashlar.DiskStatus, error) {
+func (c *Conn) AddDisk(ctx context.Context, node string, disk NewDisk) (report.DiskStatus, error) {
 	st, err := c.Summary(ctx)
 	if err != nil {
-		return ashlar.DiskStatus{}, err
+		return report.DiskStatus{}, err
 	}
 	for _, d := range st.Disks {
 		if d.Node == node && d.Path == path.Clean(disk.Path) && inService(&d) {
-			return ashlar.DiskStatus{}, ashlar.E("add disk", ashlar.Exist, node+":"+d.Path, fmt.Errorf("the directory is in service as disk %d", d.ID))
+			return report.DiskStatus{}, ashlar.E("add disk", ashlar.Exist, node+":"+d.Path, fmt.Errorf("the directory is in service as disk %d", d.ID))
 		}
 	}
 	return c.openDisk(ctx, node, disk)
@@ -54,17 +55,17 @@ func (c *Conn) AddDisk(ctx context.Context, node string, disk NewDisk) (ashlar.D
 //
 // The old disk is drained in the background, and the masters remove it when it is empty.
 // [Conn.UndrainDisk] cancels that. After an error, you can call ReplaceDisk again.
-func (c *Conn) ReplaceDisk(ctx context.Context, old ashlar.DiskID, disk NewDisk) (ashlar.DiskStatus, error) {
+func (c *Conn) ReplaceDisk(ctx context.Context, old ashlar.DiskID, disk NewDisk) (report.DiskStatus, error) {
 	st, err := c.Summary(ctx)
 	if err != nil {
-		return ashlar.DiskStatus{}, err
+		return report.DiskStatus{}, err
 	}
 	was, err := FindDisk(st, old)
 	if err != nil {
-		return ashlar.DiskStatus{}, err
+		return report.DiskStatus{}, err
 	}
 	if disk.Path = cmp.Or(disk.Path, was.Path); path.Clean(disk.Path) == was.Path && inService(&was) {
-		return ashlar.DiskStatus{}, cmderr.Hintf(ashlar.E("replace", ashlar.Busy, fmt.Sprintf("disk %d", old), fmt.Errorf("the disk is still in service at %s", was.Path)),
+		return report.DiskStatus{}, cmderr.Hintf(ashlar.E("replace", ashlar.Busy, fmt.Sprintf("disk %d", old), fmt.Errorf("the disk is still in service at %s", was.Path)),
 			"mount the new disk at another directory of %s, and run: ashlar disk replace %d DIRECTORY", was.Node, old)
 	}
 	added, err := c.openDisk(ctx, was.Node, disk)
@@ -80,25 +81,25 @@ func (c *Conn) ReplaceDisk(ctx context.Context, old ashlar.DiskID, disk NewDisk)
 	return FindDisk(st, ashlar.DiskID(added.ID))
 }
 
-func inService(d *ashlar.DiskStatus) bool {
+func inService(d *report.DiskStatus) bool {
 	return !slices.Contains([]string{"offline", "stalled", "failed"}, d.State)
 }
 
 // openDisk makes a node open a disk, waits until the disk is in service, and labels it.
-func (c *Conn) openDisk(ctx context.Context, node string, disk NewDisk) (ashlar.DiskStatus, error) {
+func (c *Conn) openDisk(ctx context.Context, node string, disk NewDisk) (report.DiskStatus, error) {
 	if !path.IsAbs(disk.Path) || len(disk.Path) > ashlar.PathMax || strings.ContainsRune(disk.Path, 0) {
-		return ashlar.DiskStatus{}, ashlar.E("add disk", ashlar.Invalid, "", fmt.Errorf("%.100q is not an absolute path; give the directory as node %s sees it", disk.Path, node))
+		return report.DiskStatus{}, ashlar.E("add disk", ashlar.Invalid, "", fmt.Errorf("%.100q is not an absolute path; give the directory as node %s sees it", disk.Path, node))
 	}
 	if len(disk.Labels) > wire.LabelsMax {
-		return ashlar.DiskStatus{}, ashlar.E("add disk", ashlar.Invalid, "", fmt.Errorf("a disk can have at most %d labels", wire.LabelsMax))
+		return report.DiskStatus{}, ashlar.E("add disk", ashlar.Invalid, "", fmt.Errorf("a disk can have at most %d labels", wire.LabelsMax))
 	}
 	if err := cmp.Or(checkName("node", node), checkName("label", disk.Labels...)); err != nil {
-		return ashlar.DiskStatus{}, err
+		return report.DiskStatus{}, err
 	}
 	q := &wire.AddDisk{Node: node, Path: path.Clean(disk.Path), SystemDisk: disk.SystemDisk}
 	var found wire.FoundDisk
 	if err := c.wire().Call(ctx, q, &found); err != nil {
-		return ashlar.DiskStatus{}, err
+		return report.DiskStatus{}, err
 	}
 	added, err := c.awaitDisk(ctx, q, hex.EncodeToString(found.UUID[:]))
 	if err == nil && len(disk.Labels) > 0 {
@@ -109,11 +110,11 @@ func (c *Conn) openDisk(ctx context.Context, node string, disk NewDisk) (ashlar.
 }
 
 // awaitDisk waits until a disk that a node has opened is in service.
-func (c *Conn) awaitDisk(ctx context.Context, q *wire.AddDisk, uuid string) (added ashlar.DiskStatus, err error) {
+func (c *Conn) awaitDisk(ctx context.Context, q *wire.AddDisk, uuid string) (added report.DiskStatus, err error) {
 	joining, cancel := context.WithTimeout(ctx, diskJoinTimeout)
 	defer cancel()
-	_, err = c.WaitStatus(joining, func(st *ashlar.Status) (bool, error) {
-		i := slices.IndexFunc(st.Disks, func(d ashlar.DiskStatus) bool { return d.UUID == uuid && inService(&d) })
+	_, err = c.WaitStatus(joining, func(st *report.Status) (bool, error) {
+		i := slices.IndexFunc(st.Disks, func(d report.DiskStatus) bool { return d.UUID == uuid && inService(&d) })
 		if i >= 0 {
 			added = st.Disks[i]
 		}

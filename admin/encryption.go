@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile/agefile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -28,14 +29,14 @@ type Encryption struct {
 	Required bool `json:"required"` // the nodes refuse locations that are not encrypted
 	// RecoveryKeys are the age public keys for metadata backups that leave the cluster.
 	RecoveryKeys []string                 `json:"recovery_keys"`
-	Locations    []ashlar.StorageLocation `json:"locations"` // of all nodes
+	Locations    []report.StorageLocation `json:"locations"` // of all nodes
 }
 
 // Check returns an error that names the locations that are not known to be encrypted, if there are any.
 func (e *Encryption) Check() error {
 	var missing []string
 	for _, l := range e.Locations {
-		if l.State != ashlar.LocationEncrypted {
+		if l.State != report.LocationEncrypted {
 			missing = append(missing, l.String())
 		}
 	}
@@ -56,28 +57,28 @@ func (c *Conn) Encryption(ctx context.Context, nodes []Node) (*Encryption, error
 	if err != nil {
 		return nil, err
 	}
-	e := &Encryption{Required: s.Required, RecoveryKeys: append([]string{}, s.RecoveryKeys...), Locations: []ashlar.StorageLocation{}}
+	e := &Encryption{Required: s.Required, RecoveryKeys: append([]string{}, s.RecoveryKeys...), Locations: []report.StorageLocation{}}
 	for _, locations := range parallel.Map(ctx, examineTimeout, nodes, c.locationsOf) {
 		e.Locations = append(e.Locations, locations...)
 	}
 	return e, nil
 }
 
-func (c *Conn) locationsOf(ctx context.Context, n Node) (all []ashlar.StorageLocation) {
-	unknown := func(why string) []ashlar.StorageLocation {
-		return []ashlar.StorageLocation{{Node: n.Name, Kind: ashlar.LocationNode, State: ashlar.LocationUnknown, Detail: why}}
+func (c *Conn) locationsOf(ctx context.Context, n Node) (all []report.StorageLocation) {
+	unknown := func(why string) []report.StorageLocation {
+		return []report.StorageLocation{{Node: n.Name, Kind: report.LocationNode, State: report.LocationUnknown, Detail: why}}
 	}
 	if !n.GatewayAnswers && (n.Master == nil || !n.Master.Alive) && (n.Chunkserver == nil || n.Chunkserver.State != "up") {
 		return unknown("the node is down; if it waits for a locked device, its log says so")
 	}
-	var report wire.EncryptionReport
-	if c.wire().Ask(ctx, n.Addr, &wire.GetEncryption{}, &report) != nil || json.Unmarshal(report.Locations, &all) != nil {
+	var reply wire.EncryptionReport
+	if c.wire().Ask(ctx, n.Addr, &wire.GetEncryption{}, &reply) != nil || json.Unmarshal(reply.Locations, &all) != nil {
 		return unknown("the node does not respond")
 	}
 	for _, d := range n.Disks {
-		if !slices.ContainsFunc(all, func(l ashlar.StorageLocation) bool { return l.Kind == ashlar.LocationDisk && l.Path == d.Path }) {
-			all = append(all, ashlar.StorageLocation{
-				Node: n.Name, Kind: ashlar.LocationDisk, Path: d.Path, State: ashlar.LocationUnknown,
+		if !slices.ContainsFunc(all, func(l report.StorageLocation) bool { return l.Kind == report.LocationDisk && l.Path == d.Path }) {
+			all = append(all, report.StorageLocation{
+				Node: n.Name, Kind: report.LocationDisk, Path: d.Path, State: report.LocationUnknown,
 				Detail: fmt.Sprintf("disk %d is still in the cluster, but not in the node's configuration", d.ID),
 			})
 		}

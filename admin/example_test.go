@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Create a volume and export it over NFS. Clients then run "mount GATEWAY:/projects DIR".
@@ -135,7 +136,7 @@ func ExampleConn_RemoveNode() {
 	defer conn.Close()
 
 	// The leader needs a moment to notice that the node has stopped.
-	_, err = conn.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
+	_, err = conn.WaitStatus(ctx, func(st *report.Status) (bool, error) {
 		n, err := admin.FindNode(admin.NodesOf(st, nil), "n3")
 		return err == nil && (n.Chunkserver == nil || !n.Chunkserver.Alive), err
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // ExplainLostMax limits the length of ExplainQuery.LostNodes and of ExplainQuery.LostDisks.
@@ -25,12 +26,12 @@ type ExplainQuery struct {
 
 // Explain reports where the replicas of placement groups are, why they are moving, and how the loss
 // of nodes or disks would affect them. It changes nothing.
-func (c *Conn) Explain(ctx context.Context, q ExplainQuery) (*ashlar.Explanation, error) {
+func (c *Conn) Explain(ctx context.Context, q ExplainQuery) (*report.Explanation, error) {
 	batches := slices.Collect(slices.Chunk(q.Groups, wire.ExplainMax))
 	if len(batches) == 0 {
 		batches = append(batches, nil)
 	}
-	var all *ashlar.Explanation
+	var all *report.Explanation
 	for _, groups := range batches {
 		m := wire.Explain{Groups: groups, Disk: q.Disk, Node: q.Node, LostNodes: q.LostNodes, LostDisks: q.LostDisks}
 		for more := true; more; {
@@ -54,23 +55,23 @@ func (c *Conn) Explain(ctx context.Context, q ExplainQuery) (*ashlar.Explanation
 
 // mergeExplanations adds a page to all, which may be nil. Every page of a batch repeats the totals
 // of the batch, so only those of the first page count.
-func mergeExplanations(all, page *ashlar.Explanation, first bool) *ashlar.Explanation {
+func mergeExplanations(all, page *report.Explanation, first bool) *report.Explanation {
 	if all == nil {
 		return page
 	}
 	all.Groups = append(all.Groups, page.Groups...)
 	for _, d := range page.Disks {
-		if !slices.ContainsFunc(all.Disks, func(o ashlar.DiskStatus) bool { return o.ID == d.ID }) {
+		if !slices.ContainsFunc(all.Disks, func(o report.DiskStatus) bool { return o.ID == d.ID }) {
 			all.Disks = append(all.Disks, d)
 		}
 	}
 	for _, n := range page.Nodes {
-		if !slices.ContainsFunc(all.Nodes, func(o ashlar.NodeStatus) bool { return o.ID == n.ID }) {
+		if !slices.ContainsFunc(all.Nodes, func(o report.NodeStatus) bool { return o.ID == n.ID }) {
 			all.Nodes = append(all.Nodes, n)
 		}
 	}
 	for _, t := range page.Tiers {
-		if !slices.ContainsFunc(all.Tiers, func(o ashlar.TierWhy) bool { return o.Pool == t.Pool }) {
+		if !slices.ContainsFunc(all.Tiers, func(o report.TierWhy) bool { return o.Pool == t.Pool }) {
 			all.Tiers = append(all.Tiers, t)
 		}
 	}

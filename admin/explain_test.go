@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // pagingLeader explains at most two groups in each reply. Every group is on disk 1.
@@ -19,9 +20,9 @@ func (pagingLeader) Call(_ context.Context, req, reply wire.Message) error {
 		return ashlar.TooBig
 	}
 	left := slices.DeleteFunc(slices.Clone(m.Groups), func(id ashlar.PGID) bool { return id <= m.After })
-	page := &ashlar.Explanation{More: len(left) > 2, Disks: []ashlar.DiskStatus{{ID: 1}}, Lost: &ashlar.LossWhy{Groups: len(m.Groups)}}
+	page := &report.Explanation{More: len(left) > 2, Disks: []report.DiskStatus{{ID: 1}}, Lost: &report.LossWhy{Groups: len(m.Groups)}}
 	for _, id := range left[:min(2, len(left))] {
-		page.Groups = append(page.Groups, ashlar.GroupWhy{GroupStatus: ashlar.GroupStatus{ID: uint32(id)}})
+		page.Groups = append(page.Groups, report.GroupWhy{GroupStatus: report.GroupStatus{ID: uint32(id)}})
 	}
 	return reply.(*wire.ExplainReply).Set(page)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // GatewayDocuments is the name prefix of the documents gateway/NAME. Each of them holds a
@@ -77,12 +78,12 @@ func ChangeGateway(ctx context.Context, docs ashlar.DocumentStore, name string, 
 }
 
 // TargetSessions lists the iSCSI sessions of all gateways. It skips unreachable gateways.
-func (c *Conn) TargetSessions(ctx context.Context) ([]ashlar.TargetSession, error) {
+func (c *Conn) TargetSessions(ctx context.Context) ([]report.TargetSession, error) {
 	all, err := Gateways(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	var out []ashlar.TargetSession
+	var out []report.TargetSession
 	for i := range all {
 		in, err := c.sessionsAt(ctx, &all[i])
 		if err != nil && (!ashlar.KindOf(err).Retryable() || ctx.Err() != nil) {
@@ -96,7 +97,7 @@ func (c *Conn) TargetSessions(ctx context.Context) ([]ashlar.TargetSession, erro
 // EndTargetSession closes one connection of an iSCSI session, or every connection if all is set.
 // The initiator may log in again. EndTargetSession fails with [ashlar.NotExist] if no gateway has
 // the session or connection.
-func (c *Conn) EndTargetSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
+func (c *Conn) EndTargetSession(ctx context.Context, s report.TargetSession, connection uint16, all bool) error {
 	m := &wire.EndTargetSession{Target: s.Target, ID: s.ID, Connection: connection, All: all}
 	errs, err := c.eachGateway(ctx, func(g *Gateway) error { return c.askGateway(ctx, g, m, &wire.Empty{}) })
 	if err != nil || slices.Contains(errs, nil) {
@@ -135,7 +136,7 @@ func (c *Conn) askGateway(ctx context.Context, g *Gateway, m, reply wire.Message
 
 // AllTargetSessions is like [Conn.TargetSessions], but fails with [ashlar.Busy] if a gateway does not respond and
 // still has its lock, because that gateway may serve initiators.
-func (c *Conn) AllTargetSessions(ctx context.Context) (all []ashlar.TargetSession, err error) {
+func (c *Conn) AllTargetSessions(ctx context.Context) (all []report.TargetSession, err error) {
 	gateways, err := c.GatewayInfos(ctx)
 	if err != nil {
 		return nil, err

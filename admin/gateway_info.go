@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // GatewayInfo is a gateway with its current activity.
@@ -23,7 +24,7 @@ type GatewayInfo struct {
 	// them.
 	Images []string `json:"images"`
 	// Sessions lists the gateway's iSCSI sessions.
-	Sessions []ashlar.TargetSession `json:"sessions"`
+	Sessions []report.TargetSession `json:"sessions"`
 }
 
 // State returns "serves" (in service), "drained", "silent" (unresponsive) or "stopped".
@@ -53,7 +54,7 @@ func (c *Conn) GatewayInfos(ctx context.Context) ([]GatewayInfo, error) {
 	out := make([]GatewayInfo, len(all))
 	done := make(chan error, len(all))
 	for i := range all {
-		out[i] = GatewayInfo{Gateway: all[i], Images: []string{}, Sessions: []ashlar.TargetSession{}}
+		out[i] = GatewayInfo{Gateway: all[i], Images: []string{}, Sessions: []report.TargetSession{}}
 		for _, o := range owners {
 			if o.Gateway == all[i].Name && o.Life != 0 {
 				out[i].Images = append(out[i].Images, o.Source)
@@ -92,7 +93,7 @@ func (c *Conn) GatewayInfo(ctx context.Context, name string) (*GatewayInfo, erro
 }
 
 // sessionsAt lists the iSCSI sessions of one gateway.
-func (c *Conn) sessionsAt(ctx context.Context, g *Gateway) ([]ashlar.TargetSession, error) {
+func (c *Conn) sessionsAt(ctx context.Context, g *Gateway) ([]report.TargetSession, error) {
 	return state.ListTargetSessions(func(m, reply wire.Message) error { return c.askGateway(ctx, g, m, reply) })
 }
 

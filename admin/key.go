@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Limits of a key.
@@ -71,7 +72,7 @@ type Key struct {
 	LastUsed time.Time `json:"last_used,omitzero"`
 }
 
-func describeKey(k *wire.Key, st *ashlar.Status) Key {
+func describeKey(k *wire.Key, st *report.Status) Key {
 	h := &k.Holder
 	key := Key{
 		Name: h.String(), ID: h.ID.String(), Admin: h.Administers(), Volumes: []string{}, ReadOnly: h.ReadOnly, Squash: h.Squash,
@@ -85,7 +86,7 @@ func describeKey(k *wire.Key, st *ashlar.Status) Key {
 }
 
 // volumeName returns the entry of Key.Volumes for a volume.
-func volumeName(st *ashlar.Status, id ashlar.VolumeID) string {
+func volumeName(st *report.Status, id ashlar.VolumeID) string {
 	for _, i := range st.Images {
 		if i.Volume == uint32(id) {
 			return "images:" + i.Pool
@@ -211,7 +212,7 @@ func (c *Conn) ImportKey(ctx context.Context, name, id string, o KeyOptions) err
 }
 
 // newKeyHolder validates a new key, and resolves its rights.
-func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h wire.Holder, _ *ashlar.Status, _ error) {
+func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h wire.Holder, _ *report.Status, _ error) {
 	if err := cmp.Or(o.Check(name), checkNotExpired(name, o.Expires)); err != nil {
 		return h, nil, err
 	}
@@ -237,7 +238,7 @@ func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h w
 }
 
 // prepareProvisioning creates the image volumes of a provisioning key, and returns a status that has them.
-func (c *Conn) prepareProvisioning(ctx context.Context, o *KeyOptions, st *ashlar.Status) (*ashlar.Status, error) {
+func (c *Conn) prepareProvisioning(ctx context.Context, o *KeyOptions, st *report.Status) (*report.Status, error) {
 	if _, err := (&KeyOptions{Volumes: o.Volumes}).rights(st); err != nil { // a wrong name must create no volume
 		return nil, err
 	}
@@ -283,7 +284,7 @@ func checkKeyRanges(name string, from []netip.Prefix) error {
 }
 
 // rights resolves the names of volumes and pools.
-func (o *KeyOptions) rights(st *ashlar.Status) (wire.Rights, error) {
+func (o *KeyOptions) rights(st *report.Status) (wire.Rights, error) {
 	r := wire.Rights{Admin: o.Admin, ReadOnly: o.ReadOnly, Squash: o.Squash, Encrypt: o.Encrypt, Provision: o.Provision}
 	for _, p := range o.From {
 		r.From = append(r.From, p.Masked())
@@ -296,7 +297,7 @@ func (o *KeyOptions) rights(st *ashlar.Status) (wire.Rights, error) {
 		r.Volumes = append(r.Volumes, ashlar.VolumeID(v.ID))
 	}
 	for _, pool := range o.Images {
-		i := slices.IndexFunc(st.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == strings.TrimSpace(pool) })
+		i := slices.IndexFunc(st.Images, func(i report.ImagesStatus) bool { return i.Pool == strings.TrimSpace(pool) })
 		if i < 0 {
 			return r, cmderr.Hintf(ashlar.E("find images in pool", ashlar.NotExist, pool, nil), "the pool has no images yet; create one with `ashlar image create` first")
 		}

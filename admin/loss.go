@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // ScanProgress receives the progress of a search or listing of files. The total is an estimate.
@@ -14,7 +15,7 @@ type ScanProgress func(done, total uint64)
 
 // UnavailableGroups returns the placement groups that have no in-sync replica in service, and the
 // disks that hold their in-sync replicas.
-func UnavailableGroups(st *ashlar.Status) (groups []ashlar.PGID, disks []ashlar.DiskID) {
+func UnavailableGroups(st *report.Status) (groups []ashlar.PGID, disks []ashlar.DiskID) {
 	needed := map[uint32]bool{}
 	for _, g := range st.Groups {
 		if g.State != "unavailable" {
@@ -36,7 +37,7 @@ func UnavailableGroups(st *ashlar.Status) (groups []ashlar.PGID, disks []ashlar.
 // FindFiles calls visit for each name of each file, image and S3 object that uses one of some
 // placement groups. It reads the metadata of all files, a page at a time, and stops if visit returns
 // false. The progress function may be nil.
-func (c *Conn) FindFiles(ctx context.Context, groups []ashlar.PGID, visit func(ashlar.AffectedFile) bool, progress ScanProgress) error {
+func (c *Conn) FindFiles(ctx context.Context, groups []ashlar.PGID, visit func(report.AffectedFile) bool, progress ScanProgress) error {
 	total, err := c.countInodes(ctx)
 	if err != nil {
 		return err
@@ -47,7 +48,7 @@ func (c *Conn) FindFiles(ctx context.Context, groups []ashlar.PGID, visit func(a
 
 // FindUnavailableFiles is [Conn.FindFiles] that also finds the files with data in an unavailable shard set.
 // It needs a leader of 0.15.0 or later.
-func (c *Conn) FindUnavailableFiles(ctx context.Context, groups []ashlar.PGID, visit func(ashlar.AffectedFile) bool, progress ScanProgress) error {
+func (c *Conn) FindUnavailableFiles(ctx context.Context, groups []ashlar.PGID, visit func(report.AffectedFile) bool, progress ScanProgress) error {
 	total, err := c.countInodes(ctx)
 	if err != nil {
 		return err
@@ -59,13 +60,13 @@ func (c *Conn) FindUnavailableFiles(ctx context.Context, groups []ashlar.PGID, v
 // LostFiles calls visit for each entry in the list of a recorded loss, until visit returns false.
 // The list has the names that the files had when the loss was accepted. The progress function may be
 // nil.
-func (c *Conn) LostFiles(ctx context.Context, loss *ashlar.Loss, visit func(ashlar.AffectedFile) bool, progress ScanProgress) error {
+func (c *Conn) LostFiles(ctx context.Context, loss *report.Loss, visit func(report.AffectedFile) bool, progress ScanProgress) error {
 	m := &wire.ListAffected{Loss: loss.ID}
 	return c.listAffected(ctx, m, &m.Cursor, loss.Files, visit, progress)
 }
 
 // listAffected requests all pages. cursor points into m.
-func (c *Conn) listAffected(ctx context.Context, m wire.Message, cursor *[]byte, total uint64, visit func(ashlar.AffectedFile) bool, progress ScanProgress) error {
+func (c *Conn) listAffected(ctx context.Context, m wire.Message, cursor *[]byte, total uint64, visit func(report.AffectedFile) bool, progress ScanProgress) error {
 	for done := uint64(0); ; {
 		var page wire.AffectedPage
 		if err := c.wire().Call(ctx, m, &page); err != nil {
@@ -102,7 +103,7 @@ func (c *Conn) countInodes(ctx context.Context) (n uint64, err error) {
 //
 // PlanLoss fails with [ashlar.Busy] if one of the disks is in service, or if such a group has an older
 // replica on another disk that is not in service.
-func (c *Conn) PlanLoss(ctx context.Context, disks []ashlar.DiskID) (*ashlar.Loss, error) {
+func (c *Conn) PlanLoss(ctx context.Context, disks []ashlar.DiskID) (*report.Loss, error) {
 	return c.callLoss(ctx, &wire.PlanLoss{Disks: disks})
 }
 
@@ -112,7 +113,7 @@ func (c *Conn) PlanLoss(ctx context.Context, disks []ashlar.DiskID) (*ashlar.Los
 //
 // AcceptLoss fails if one of the disks has returned meanwhile. If it is interrupted, a call with the
 // same plan continues the work. The progress function may be nil.
-func (c *Conn) AcceptLoss(ctx context.Context, plan *ashlar.Loss, progress ScanProgress) (*ashlar.Loss, error) {
+func (c *Conn) AcceptLoss(ctx context.Context, plan *report.Loss, progress ScanProgress) (*report.Loss, error) {
 	total, err := c.countInodes(ctx)
 	if err != nil {
 		return nil, err
@@ -128,13 +129,13 @@ func (c *Conn) AcceptLoss(ctx context.Context, plan *ashlar.Loss, progress ScanP
 
 // PlanRestoredDisk returns the groups that would lose writes through [Conn.AcceptDisk]. It changes nothing.
 // Since 0.16.0.
-func (c *Conn) PlanRestoredDisk(ctx context.Context, id ashlar.DiskID) (*ashlar.Loss, error) {
+func (c *Conn) PlanRestoredDisk(ctx context.Context, id ashlar.DiskID) (*report.Loss, error) {
 	return c.callLoss(ctx, &wire.PlanLoss{Disks: []ashlar.DiskID{id}, Restored: true})
 }
 
 // AcceptRestoredDisk is [Conn.AcceptDisk] with progress. It returns the record of the loss, or nil if
 // no group depends on the disk. The progress function may be nil.
-func (c *Conn) AcceptRestoredDisk(ctx context.Context, id ashlar.DiskID, progress ScanProgress) (*ashlar.Loss, error) {
+func (c *Conn) AcceptRestoredDisk(ctx context.Context, id ashlar.DiskID, progress ScanProgress) (*report.Loss, error) {
 	plan, err := c.PlanRestoredDisk(ctx, id)
 	switch {
 	case err == nil && len(plan.Groups) == 0:
@@ -146,8 +147,8 @@ func (c *Conn) AcceptRestoredDisk(ctx context.Context, id ashlar.DiskID, progres
 }
 
 // Losses lists the recorded losses, oldest first.
-func (c *Conn) Losses(ctx context.Context) ([]*ashlar.Loss, error) {
-	losses := []*ashlar.Loss{}
+func (c *Conn) Losses(ctx context.Context) ([]*report.Loss, error) {
+	losses := []*report.Loss{}
 	for after := uint32(0); ; {
 		loss, err := c.callLoss(ctx, &wire.NextLoss{After: after})
 		if err != nil || loss.ID == 0 {
@@ -158,7 +159,7 @@ func (c *Conn) Losses(ctx context.Context) ([]*ashlar.Loss, error) {
 }
 
 // Loss returns a recorded loss. It fails with [ashlar.NotExist] if there is none with that number.
-func (c *Conn) Loss(ctx context.Context, id uint32) (*ashlar.Loss, error) {
+func (c *Conn) Loss(ctx context.Context, id uint32) (*report.Loss, error) {
 	loss, err := c.callLoss(ctx, &wire.NextLoss{After: id - 1})
 	if err == nil && (id == 0 || loss.ID != id) {
 		return nil, cmderr.Hintf(ashlar.E("loss", ashlar.NotExist, fmt.Sprint(id), nil), "`ashlar lost history` lists the recorded losses")
@@ -178,7 +179,7 @@ func (c *Conn) ForgetLoss(ctx context.Context, id uint32, progress ScanProgress)
 	return err
 }
 
-func (c *Conn) callLoss(ctx context.Context, m wire.Message) (*ashlar.Loss, error) {
+func (c *Conn) callLoss(ctx context.Context, m wire.Message) (*report.Loss, error) {
 	var r wire.LossReply
 	if err := c.wire().Call(ctx, m, &r); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // AddMaster adds a master at host:port to the consensus group. If the node is running, it starts the
@@ -30,7 +31,7 @@ func (c *Conn) WaitMasterAdded(ctx context.Context, name string, learner bool) e
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(st.Masters, func(m ashlar.MasterStatus) bool { return m.Name == name })
+		i := slices.IndexFunc(st.Masters, func(m report.MasterStatus) bool { return m.Name == name })
 		if i < 0 {
 			return cmderr.Hintf(ashlar.E("wait for master", ashlar.NotExist, name, errors.New("the node is not a master")), "`ashlar node list` shows the roles of each node")
 		}
@@ -61,10 +62,10 @@ func (c *Conn) RemoveMaster(ctx context.Context, name string) error {
 const safeMasters = 3
 
 // checkSpareMaster fails if the removal of a master would cost the metadata a replica that it needs.
-func checkSpareMaster(st *ashlar.Status, name string) error {
-	running := slices.DeleteFunc(slices.Clone(st.Masters), func(m ashlar.MasterStatus) bool { return !m.Alive || m.Learner })
+func checkSpareMaster(st *report.Status, name string) error {
+	running := slices.DeleteFunc(slices.Clone(st.Masters), func(m report.MasterStatus) bool { return !m.Alive || m.Learner })
 	// The masters refuse to remove the last one, even by force.
-	if len(running) > safeMasters || len(running) == 1 || !slices.ContainsFunc(running, func(m ashlar.MasterStatus) bool { return m.Name == name }) {
+	if len(running) > safeMasters || len(running) == 1 || !slices.ContainsFunc(running, func(m report.MasterStatus) bool { return m.Name == name }) {
 		return nil
 	}
 	err := fmt.Errorf("this would lower the running masters from %d to %d, so the metadata would lose a replica, and one failure would stop the cluster", len(running), len(running)-1)

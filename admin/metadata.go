@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // StepProgress is called while a backup or restore of the metadata runs. total is 0 if it is unknown.
@@ -74,8 +75,8 @@ func (c *Conn) checkBackupsKept(ctx context.Context, keep int) error {
 
 // BackUpMetadata stores a backup of the metadata now, and waits until its copies are verified. The
 // progress function may be nil.
-func (c *Conn) BackUpMetadata(ctx context.Context, progress StepProgress) (*ashlar.MetadataBackup, error) {
-	q, out := &wire.TakeMetadataBackup{Nonce: rand.Uint64()}, new(ashlar.MetadataBackup)
+func (c *Conn) BackUpMetadata(ctx context.Context, progress StepProgress) (*report.MetadataBackup, error) {
+	q, out := &wire.TakeMetadataBackup{Nonce: rand.Uint64()}, new(report.MetadataBackup)
 	return out, awaitJob(out, progress, func(state *wire.JobState) error { return c.wire().Call(ctx, q, state) })
 }
 
@@ -95,12 +96,12 @@ func awaitJob(result any, progress StepProgress, poll func(*wire.JobState) error
 
 // MetadataBackups lists the backups on the data disks that respond, and in the extra directory. The
 // newest is first. It needs a running master, but no leader.
-func (c *Conn) MetadataBackups(ctx context.Context) ([]ashlar.MetadataBackup, error) {
+func (c *Conn) MetadataBackups(ctx context.Context) ([]report.MetadataBackup, error) {
 	_, reply, err := c.askForBackups(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var all []ashlar.MetadataBackup
+	var all []report.MetadataBackup
 	return all, json.Unmarshal(reply.JSON, &all)
 }
 
@@ -130,13 +131,13 @@ func (c *Conn) askOnce(ctx context.Context, addr string, req, reply wire.Message
 
 // FindMetadataBackup returns the backup with an ID, or the newest one if id is empty. It has only the
 // copies on data disks.
-func (c *Conn) FindMetadataBackup(ctx context.Context, id string) (*ashlar.MetadataBackup, error) {
+func (c *Conn) FindMetadataBackup(ctx context.Context, id string) (*report.MetadataBackup, error) {
 	all, err := c.MetadataBackups(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, b := range all {
-		b.Copies = slices.DeleteFunc(b.Copies, func(at ashlar.MetadataCopy) bool { return at.Disk == "" })
+		b.Copies = slices.DeleteFunc(b.Copies, func(at report.MetadataCopy) bool { return at.Disk == "" })
 		if len(b.Copies) > 0 && (b.ID == id || id == "" && b.History != 0) {
 			return &b, nil
 		}
@@ -146,7 +147,7 @@ func (c *Conn) FindMetadataBackup(ctx context.Context, id string) (*ashlar.Metad
 }
 
 // readCopy verifies a copy on a data disk while it writes the file to w.
-func (c *Conn) readCopy(ctx context.Context, id string, at ashlar.MetadataCopy, w io.Writer, progress StepProgress) error {
+func (c *Conn) readCopy(ctx context.Context, id string, at report.MetadataCopy, w io.Writer, progress StepProgress) error {
 	disk, _ := backupfile.DiskOf(c.wire().Ask, at)
 	var done uint64
 	file := backupfile.Open(ctx, disk, id, func(n int) {
@@ -159,7 +160,7 @@ func (c *Conn) readCopy(ctx context.Context, id string, at ashlar.MetadataCopy, 
 
 // VerifyMetadataBackup reads every copy of a result of [Conn.FindMetadataBackup], and sets the Error
 // field of those that are damaged or unreadable. That is not an error of the call.
-func (c *Conn) VerifyMetadataBackup(ctx context.Context, b *ashlar.MetadataBackup, progress StepProgress) error {
+func (c *Conn) VerifyMetadataBackup(ctx context.Context, b *report.MetadataBackup, progress StepProgress) error {
 	for i := range b.Copies {
 		if err := c.readCopy(ctx, b.ID, b.Copies[i], io.Discard, progress); err != nil {
 			b.Copies[i].Error = err.Error()
@@ -177,7 +178,7 @@ type BackupFile interface {
 
 // FetchMetadataBackup writes the first intact copy of a result of [Conn.FindMetadataBackup] to a file.
 // It sets the Error field of the copies that it had to skip.
-func (c *Conn) FetchMetadataBackup(ctx context.Context, b *ashlar.MetadataBackup, to BackupFile, progress StepProgress) error {
+func (c *Conn) FetchMetadataBackup(ctx context.Context, b *report.MetadataBackup, to BackupFile, progress StepProgress) error {
 	var causes []string
 	for i, at := range b.Copies {
 		if _, err := to.Seek(0, io.SeekStart); err != nil {
@@ -210,7 +211,7 @@ func (s *stickyWriter) Write(p []byte) (n int, err error) {
 
 // VerifyMetadataFile reads a backup file and checks every checksum. It needs no cluster. Damage is an
 // error of kind [ashlar.Corrupt].
-func VerifyMetadataFile(file io.Reader) (*ashlar.MetadataBackup, error) {
+func VerifyMetadataFile(file io.Reader) (*report.MetadataBackup, error) {
 	info, err := backupfile.Verify(file, "")
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // RestoreMetadata holds the options of [Conn.RestoreMetadata].
@@ -35,7 +36,7 @@ type RestoreMetadata struct {
 // RestoreMetadata restores the metadata of a cluster whose masters are running and empty, and
 // reconciles it with the data disks. It fails with [ashlar.Exist] if a master has metadata. A restore
 // continues if ctx ends.
-func (c *Conn) RestoreMetadata(ctx context.Context, o RestoreMetadata) (*ashlar.MetadataRestore, error) {
+func (c *Conn) RestoreMetadata(ctx context.Context, o RestoreMetadata) (*report.MetadataRestore, error) {
 	addr, backups, err := c.askForBackups(ctx)
 	if err != nil {
 		return nil, err
@@ -46,7 +47,7 @@ func (c *Conn) RestoreMetadata(ctx context.Context, o RestoreMetadata) (*ashlar.
 		}
 	}
 	q := &wire.RestoreMetadata{Nonce: rand.Uint64(), Backup: o.Backup, Apply: o.Apply, WithoutMissing: o.WithoutMissing, ResetKeys: o.ResetKeys}
-	out := new(ashlar.MetadataRestore)
+	out := new(report.MetadataRestore)
 	err = awaitJob(out, o.Progress, func(state *wire.JobState) error { return c.askOnce(ctx, addr, q, state) })
 	if o.Apply && err != nil && (ctx.Err() != nil || ashlar.KindOf(err).Retryable()) {
 		err = cmderr.Hintf(err, "the master at %s may still be restoring; run `ashlar status`, and repeat the command if there is no leader", addr)
@@ -87,8 +88,8 @@ func (c *Conn) uploadBackup(ctx context.Context, to *wire.MetadataBackups, o *Re
 
 // ChangedFiles returns the report of the last restore of the metadata, and calls each for every file
 // that it found changed. It fails with [ashlar.NotExist] if there was no restore.
-func (c *Conn) ChangedFiles(ctx context.Context, each func(ashlar.ChangedFile) error) (*ashlar.MetadataRestore, error) {
-	report := new(ashlar.MetadataRestore)
+func (c *Conn) ChangedFiles(ctx context.Context, each func(report.ChangedFile) error) (*report.MetadataRestore, error) {
+	report := new(report.MetadataRestore)
 	for q := new(wire.ListChangedFiles); ; {
 		var page wire.ChangedFiles
 		err := c.wire().Call(ctx, q, &page)

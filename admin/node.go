@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // gatewaysTimeout bounds the wait for the gateways in a list of nodes.
@@ -20,11 +21,11 @@ const gatewaysTimeout = time.Second
 type Node struct {
 	Name        string               `json:"name"`                  // unique in the cluster
 	Addr        string               `json:"addr"`                  // host:port
-	Master      *ashlar.MasterStatus `json:"master,omitempty"`      // the master role
-	Chunkserver *ashlar.NodeStatus   `json:"chunkserver,omitempty"` // the chunkserver role
+	Master      *report.MasterStatus `json:"master,omitempty"`      // the master role
+	Chunkserver *report.NodeStatus   `json:"chunkserver,omitempty"` // the chunkserver role
 	Gateway     *Gateway             `json:"gateway,omitempty"`     // the gateway role
-	Disks       []ashlar.DiskStatus  `json:"disks,omitempty"`       // the chunkserver's disks
-	// Release is as in [ashlar.UpgradeStatus], or empty.
+	Disks       []report.DiskStatus  `json:"disks,omitempty"`       // the chunkserver's disks
+	// Release is as in [report.UpgradeStatus], or empty.
 	Release string `json:"release,omitempty"`
 	// GatewayAnswers reports that the gateway has responded.
 	GatewayAnswers bool `json:"-"`
@@ -58,7 +59,7 @@ func (c *Conn) quickGatewayInfos(ctx context.Context) []GatewayInfo {
 
 // NodesOf combines the masters and chunkservers in st with the gateways into a list of nodes,
 // sorted by name. It omits an unresponsive node whose only role is a stopped or drained gateway.
-func NodesOf(st *ashlar.Status, gateways []GatewayInfo) []Node {
+func NodesOf(st *report.Status, gateways []GatewayInfo) []Node {
 	var all []Node
 	index := func(name string) int { return slices.IndexFunc(all, func(n Node) bool { return n.Name == name }) }
 	node := func(name, addr string) *Node {

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NodeRoles lists the roles of a node that an operation has changed. It is also valid after an
@@ -69,7 +70,7 @@ func (c *Conn) isGateway(ctx context.Context, name string) (bool, error) {
 // WaitNodeDrained waits until no disk of a node holds a replica. If ctx ends first, it returns
 // ctx.Err(). It fails with [ashlar.NotExist] for an unknown node. The progress function may be nil.
 func (c *Conn) WaitNodeDrained(ctx context.Context, name string, progress DrainProgress) error {
-	return c.waitDrained(ctx, func(d ashlar.DiskStatus) bool { return d.Node == name }, progress, func(st *ashlar.Status) error {
+	return c.waitDrained(ctx, func(d report.DiskStatus) bool { return d.Node == name }, progress, func(st *report.Status) error {
 		_, err := FindNode(NodesOf(st, nil), name)
 		if err != nil {
 			if gateway, gerr := c.isGateway(ctx, name); gateway || gerr != nil {
@@ -209,7 +210,7 @@ func (c *Conn) removeChunkserver(ctx context.Context, n *Node) error {
 	if groups := n.replicas(); groups > 0 {
 		return drainFirst(ashlar.E("remove node", ashlar.Busy, n.Name, fmt.Errorf("%d placement groups still have a replica on this node", groups)))
 	}
-	if slices.ContainsFunc(n.Disks, func(d ashlar.DiskStatus) bool { return d.ShardSets > 0 }) {
+	if slices.ContainsFunc(n.Disks, func(d report.DiskStatus) bool { return d.ShardSets > 0 }) {
 		return drainFirst(ashlar.E("remove node", ashlar.Busy, n.Name, errors.New("the node still has shards of a cold tier")))
 	}
 	if n.Chunkserver.Alive {

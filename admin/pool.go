@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // DefaultRepairBandwidth is the value of PoolOptions.RepairBandwidth that restores the default.
@@ -120,14 +121,14 @@ func poolBusy(name, cause string) error {
 }
 
 // checkPoolUnused fails if a pool has more than its trash.
-func checkPoolUnused(st *ashlar.Status, name string) error {
+func checkPoolUnused(st *report.Status, name string) error {
 	var cause string
 	switch {
-	case slices.ContainsFunc(st.Volumes, func(v ashlar.VolumeStatus) bool { return v.Pool == name }):
+	case slices.ContainsFunc(st.Volumes, func(v report.VolumeStatus) bool { return v.Pool == name }):
 		cause = "a volume still uses this pool"
-	case slices.ContainsFunc(st.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == name && i.Count > 0 }):
+	case slices.ContainsFunc(st.Images, func(i report.ImagesStatus) bool { return i.Pool == name && i.Count > 0 }):
 		cause = "the pool still contains images"
-	case slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Pool == name }):
+	case slices.ContainsFunc(st.Tiers, func(t report.TierStatus) bool { return t.Pool == name }):
 		return cmderr.Hintf(poolBusy(name, "the pool has a cold tier"), "run `ashlar tier off %s`, and wait until `ashlar tier status` no longer lists it", name)
 	default:
 		return nil
@@ -136,7 +137,7 @@ func checkPoolUnused(st *ashlar.Status, name string) error {
 }
 
 // erasePoolTrash erases the deleted volumes and images of a pool. Without force, it fails if there are any.
-func (c *Conn) erasePoolTrash(ctx context.Context, st *ashlar.Status, pool string, force bool) (erased []string, err error) {
+func (c *Conn) erasePoolTrash(ctx context.Context, st *report.Status, pool string, force bool) (erased []string, err error) {
 	images, err := c.DeletedImages(ctx)
 	if err != nil {
 		return nil, err
@@ -178,7 +179,7 @@ func describeDeletedImages(all []DeletedImage, pool string) string {
 	return cmp.Or(strings.Join(names, ", "), "snapshots of deleted images")
 }
 
-func (c *Conn) emptyImageTrash(ctx context.Context, v ashlar.ImagesStatus) error {
+func (c *Conn) emptyImageTrash(ctx context.Context, v report.ImagesStatus) error {
 	job := &trashJob{volume: ashlar.VolumeID(v.Volume), subject: "the images of pool " + v.Pool}
 	for e, err := range c.trashEntries(ctx, job.volume, TrashFilter{}) {
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Scrub is the progress of a scrub on one node. A scrub verifies the checksums of the stored chunks
@@ -64,11 +65,11 @@ func (c *Conn) StartScrub(ctx context.Context, disk ashlar.DiskID) ([]*Scrub, er
 }
 
 // nodesToScrub returns the node of a disk, and the nodes of the primaries of its groups.
-func nodesToScrub(st *ashlar.Status, disk ashlar.DiskID) (map[string]bool, error) {
+func nodesToScrub(st *report.Status, disk ashlar.DiskID) (map[string]bool, error) {
 	d, err := FindDisk(st, disk)
 	nodes := map[string]bool{d.Node: true}
 	for _, g := range st.Groups {
-		if !slices.ContainsFunc(g.Members, func(m ashlar.MemberStatus) bool { return m.Disk == d.ID }) {
+		if !slices.ContainsFunc(g.Members, func(m report.MemberStatus) bool { return m.Disk == d.ID }) {
 			continue
 		}
 		for _, m := range g.Members {
@@ -106,7 +107,7 @@ type ScrubSettings struct {
 	Bandwidth uint64
 }
 
-// SetScrub changes the automatic scrub of the whole cluster. [ashlar.Status] reports the settings.
+// SetScrub changes the automatic scrub of the whole cluster. [report.Status] reports the settings.
 func (c *Conn) SetScrub(ctx context.Context, s ScrubSettings) error {
 	if s.Every != 0 && s.Every < time.Second {
 		return ashlar.E("change the scrub settings", ashlar.Invalid, "", errors.New("the period must be between 1 second and 365 days"))

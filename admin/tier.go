@@ -14,12 +14,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // DefaultTierAfter is the default of TierOptions.After.
 const DefaultTierAfter = 24 * time.Hour
 
-// The values of [ashlar.TierStatus.State].
+// The values of [report.TierStatus.State].
 const (
 	TierOn           = "on"
 	TierFlushing     = "flushing"
@@ -77,7 +78,7 @@ type TierOptions struct {
 }
 
 // TierOptionsOf returns the settings of a tier. They are zero if it is [TierUnconfigured], or was before its removal.
-func TierOptionsOf(t ashlar.TierStatus) TierOptions {
+func TierOptionsOf(t report.TierStatus) TierOptions {
 	code, err := ParseTierCode(t.Code)
 	if err != nil || t.State == TierUnconfigured || t.State == TierRemoving && t.AfterSeconds == 0 {
 		return TierOptions{}
@@ -88,14 +89,14 @@ func TierOptionsOf(t ashlar.TierStatus) TierOptions {
 
 // FindTier returns the tier of a pool from st. It fails with [ashlar.NotExist] if there is no such
 // pool, or if the pool has no tier.
-func FindTier(st *ashlar.Status, pool string) (ashlar.TierStatus, error) {
-	if i := slices.IndexFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Pool == pool }); i >= 0 {
+func FindTier(st *report.Status, pool string) (report.TierStatus, error) {
+	if i := slices.IndexFunc(st.Tiers, func(t report.TierStatus) bool { return t.Pool == pool }); i >= 0 {
 		return st.Tiers[i], nil
 	}
-	if !slices.ContainsFunc(st.Pools, func(p ashlar.PoolStatus) bool { return p.Name == pool }) {
-		return ashlar.TierStatus{}, cmderr.Hintf(ashlar.E("pool", ashlar.NotExist, pool, nil), "run `ashlar pool list` to see the pools")
+	if !slices.ContainsFunc(st.Pools, func(p report.PoolStatus) bool { return p.Name == pool }) {
+		return report.TierStatus{}, cmderr.Hintf(ashlar.E("pool", ashlar.NotExist, pool, nil), "run `ashlar pool list` to see the pools")
 	}
-	return ashlar.TierStatus{}, cmderr.Hintf(ashlar.E("pool", ashlar.NotExist, pool, errors.New("the pool has no cold tier")),
+	return report.TierStatus{}, cmderr.Hintf(ashlar.E("pool", ashlar.NotExist, pool, errors.New("the pool has no cold tier")),
 		"to give it one, see `ashlar tier set --help`")
 }
 
@@ -147,7 +148,7 @@ func (c *Conn) changeTier(ctx context.Context, request wire.Message) error {
 }
 
 // TierProgress is called with the tier's status each time that a wait for the tier continues.
-type TierProgress func(ashlar.TierStatus)
+type TierProgress func(report.TierStatus)
 
 // WaitTierFlushed waits until the pool's tier is no longer flushing. If ctx ends first, it returns
 // ctx.Err(). It fails with [ashlar.Conflict] if the tier is being removed, and with [ashlar.NotExist]
@@ -174,8 +175,8 @@ func (c *Conn) WaitTierRemoved(ctx context.Context, pool string, progress TierPr
 }
 
 // waitTier waits until a tier has left a state, and returns its status.
-func (c *Conn) waitTier(ctx context.Context, pool, state string, progress TierProgress) (tier ashlar.TierStatus, err error) {
-	_, err = c.WaitStatus(ctx, func(st *ashlar.Status) (done bool, err error) {
+func (c *Conn) waitTier(ctx context.Context, pool, state string, progress TierProgress) (tier report.TierStatus, err error) {
+	_, err = c.WaitStatus(ctx, func(st *report.Status) (done bool, err error) {
 		if tier, err = FindTier(st, pool); err != nil || tier.State != state {
 			return true, err
 		}
@@ -187,7 +188,7 @@ func (c *Conn) waitTier(ctx context.Context, pool, state string, progress TierPr
 	return tier, err
 }
 
-func tierChanged(op string, tier ashlar.TierStatus) error {
+func tierChanged(op string, tier report.TierStatus) error {
 	return cmderr.Hintf(ashlar.E(op, ashlar.Conflict, tier.Pool, fmt.Errorf("the tier's state has changed to %q", tier.State)),
 		"`ashlar events` shows who changed the tier")
 }

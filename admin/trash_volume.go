@@ -9,16 +9,17 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // DeletedVolumes lists the volumes in the trash, the most recently deleted first.
-func (c *Conn) DeletedVolumes(ctx context.Context) ([]ashlar.DeletedVolume, error) {
+func (c *Conn) DeletedVolumes(ctx context.Context) ([]report.DeletedVolume, error) {
 	st, err := c.Summary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	list := append([]ashlar.DeletedVolume{}, st.DeletedVolumes...)
-	slices.SortFunc(list, func(a, b ashlar.DeletedVolume) int { return b.Deleted.Compare(a.Deleted) })
+	list := append([]report.DeletedVolume{}, st.DeletedVolumes...)
+	slices.SortFunc(list, func(a, b report.DeletedVolume) int { return b.Deleted.Compare(a.Deleted) })
 	return list, nil
 }
 
@@ -30,9 +31,9 @@ func notInTrash(noun string, id uint64) error {
 }
 
 // deletedVolumes returns the deleted volumes of one name, at least one. The ID 0 matches all of them.
-func (c *Conn) deletedVolumes(ctx context.Context, name string, id uint64) ([]ashlar.DeletedVolume, error) {
+func (c *Conn) deletedVolumes(ctx context.Context, name string, id uint64) ([]report.DeletedVolume, error) {
 	list, err := c.DeletedVolumes(ctx)
-	if list = slices.DeleteFunc(list, func(v ashlar.DeletedVolume) bool { return v.Name != name || id != 0 && uint64(v.ID) != id }); err == nil && len(list) == 0 {
+	if list = slices.DeleteFunc(list, func(v report.DeletedVolume) bool { return v.Name != name || id != 0 && uint64(v.ID) != id }); err == nil && len(list) == 0 {
 		err = ashlar.E("volume", ashlar.NotExist, name, notInTrash("volume", id))
 		err = cmderr.Hintf(err, "`ashlar trash list --volumes` lists the deleted volumes")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // noQuorum is a refusal that force does not override, because only a leader can readmit a node.
@@ -44,7 +45,7 @@ type Trust struct {
 	authority    []byte // DER
 	secretUnused bool   // see wire.RotationState
 	keys         *wire.Keys
-	status       *ashlar.Status
+	status       *report.Status
 }
 
 // Trust returns the state of authentication and encryption.

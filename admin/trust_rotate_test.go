@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // stuckRotation is a leader whose rotation waits for the node n3 until it is forced.
@@ -40,7 +41,7 @@ func (l *stuckRotation) Call(_ context.Context, req, reply wire.Message) error {
 func TestAForcedRotationWaitsOnlyForNodesThatAreUp(t *testing.T) {
 	for _, c := range []struct{ up, returns bool }{{false, false}, {true, false}, {false, true}} {
 		synctest.Test(t, func(t *testing.T) {
-			status := &ashlar.Status{Nodes: []ashlar.NodeStatus{{Name: "n1", Alive: true}, {Name: "n3", Alive: c.up}}}
+			status := &report.Status{Nodes: []report.NodeStatus{{Name: "n1", Alive: true}, {Name: "n3", Alive: c.up}}}
 			conn := (*Conn)(adminconn.New(&stuckRotation{phase: wire.RotationNodes, returns: c.returns}, adminconn.Options{Status: status}))
 			began := time.Now()
 			r, err := conn.awaitRotation(t.Context(), &RotateOptions{Force: true})

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // defaultRootMode is the mode of a new volume's root directory.
@@ -26,8 +27,8 @@ type VolumeOptions struct {
 	Mode *uint16
 	// UID and GID are the owner and group of the root directory.
 	UID, GID uint32
-	// Snapdir says whether the root lists /.snapshots. Empty selects ashlar.SnapdirHidden.
-	Snapdir ashlar.Snapdir
+	// Snapdir says whether the root lists /.snapshots. Empty selects report.SnapdirHidden.
+	Snapdir report.Snapdir
 }
 
 // VolumeChange describes a change of a volume. A zero field changes nothing.
@@ -37,13 +38,13 @@ type VolumeChange struct {
 	// Policy is the layout of new files. Existing files keep their layout.
 	Policy ashlar.Policy
 	// Snapdir says whether the root lists /.snapshots.
-	Snapdir ashlar.Snapdir
+	Snapdir report.Snapdir
 	// Pool is the pool of new files, except below directories that have their own. Existing files stay in their pools.
 	Pool string
 }
 
 // Volumes lists the volumes.
-func (c *Conn) Volumes(ctx context.Context) ([]ashlar.VolumeStatus, error) {
+func (c *Conn) Volumes(ctx context.Context) ([]report.VolumeStatus, error) {
 	st, err := c.Summary(ctx)
 	if err != nil {
 		return nil, err
@@ -52,21 +53,21 @@ func (c *Conn) Volumes(ctx context.Context) ([]ashlar.VolumeStatus, error) {
 }
 
 // Volume describes a volume. It fails with [ashlar.NotExist] if there is no such volume.
-func (c *Conn) Volume(ctx context.Context, name string) (ashlar.VolumeStatus, error) {
+func (c *Conn) Volume(ctx context.Context, name string) (report.VolumeStatus, error) {
 	st, err := c.Summary(ctx)
 	if err != nil {
-		return ashlar.VolumeStatus{}, err
+		return report.VolumeStatus{}, err
 	}
 	return findVolume(st, name)
 }
 
-func findVolume(st *ashlar.Status, name string) (ashlar.VolumeStatus, error) {
+func findVolume(st *report.Status, name string) (report.VolumeStatus, error) {
 	for _, v := range st.Volumes {
 		if v.Name == name {
 			return v, nil
 		}
 	}
-	return ashlar.VolumeStatus{}, cmderr.Hintf(ashlar.E("volume", ashlar.NotExist, name, nil), "`ashlar volume list` lists all volumes")
+	return report.VolumeStatus{}, cmderr.Hintf(ashlar.E("volume", ashlar.NotExist, name, nil), "`ashlar volume list` lists all volumes")
 }
 
 // CreateVolume creates a volume with an empty root directory. It fails with [ashlar.Exist] if the
@@ -120,14 +121,14 @@ func (c *Conn) setVolumePool(ctx context.Context, volume, pool string) error {
 	return nil
 }
 
-func (c *Conn) setSnapdir(ctx context.Context, volume string, s ashlar.Snapdir) error {
+func (c *Conn) setSnapdir(ctx context.Context, volume string, s report.Snapdir) error {
 	if err := checkSnapdir(s); err != nil {
 		return err
 	}
-	return c.wire().Do(ctx, &wire.SetSnapdir{Volume: volume, Visible: s == ashlar.SnapdirVisible}, nil)
+	return c.wire().Do(ctx, &wire.SetSnapdir{Volume: volume, Visible: s == report.SnapdirVisible}, nil)
 }
 
-func checkSnapdir(s ashlar.Snapdir) error {
+func checkSnapdir(s report.Snapdir) error {
 	if s != "" && !s.Valid() {
 		return ashlar.E("snapdir", ashlar.Invalid, strconv.Quote(string(s)), errors.New("the value must be hidden or visible"))
 	}

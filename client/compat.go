@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // The files compat*.go keep the released names that have moved to packages ashlar and admin, or
@@ -29,20 +30,20 @@ type DocumentReader = ashlar.DocumentReader
 // Deprecated: Use [ashlar.DocumentStore].
 type Documents = ashlar.DocumentStore
 
-// Deprecated: Use [ashlar.Status].
-type Status = ashlar.Status
+// Deprecated: Use [report.Status].
+type Status = report.Status
 
-// Deprecated: Use [ashlar.VolumeStatus].
-type VolumeStatus = ashlar.VolumeStatus
+// Deprecated: Use [report.VolumeStatus].
+type VolumeStatus = report.VolumeStatus
 
-// Deprecated: Use [ashlar.TargetSession].
-type TargetSession = ashlar.TargetSession
+// Deprecated: Use [report.TargetSession].
+type TargetSession = report.TargetSession
 
-// Deprecated: Use [ashlar.TargetConnection].
-type TargetConnection = ashlar.TargetConnection
+// Deprecated: Use [report.TargetConnection].
+type TargetConnection = report.TargetConnection
 
-// Deprecated: Use [ashlar.UnitUse].
-type UnitUse = ashlar.UnitUse
+// Deprecated: Use [report.UnitUse].
+type UnitUse = report.UnitUse
 
 // Deprecated: Use [ashlar.Nobody].
 const Nobody = ashlar.Nobody

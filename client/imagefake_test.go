@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // mastering is masters that evaluate for real, with chunkservers, and fail when they
@@ -239,7 +240,7 @@ func (m *mastering) volumeStatus() (wire.Message, error) {
 	var st wire.Status
 	for _, v := range volumes {
 		if v.Name != ashlar.ImageVolume("default") {
-			st.Volumes = append(st.Volumes, ashlar.VolumeStatus{Name: v.Name})
+			st.Volumes = append(st.Volumes, report.VolumeStatus{Name: v.Name})
 		}
 	}
 	b, encodeErr := json.Marshal(&st)

@@ -17,7 +17,7 @@ import (
 // SnapshotsDir is the directory in the root of a volume that lists the volume's snapshots. Each
 // snapshot is a subdirectory that is named after its time, and mirrors the volume's root. Samba's
 // vfs_shadow_copy2(8) expects this layout by default, for any shared directory. Listings of the root
-// omit it, unless the volume's [ashlar.Snapdir] is visible.
+// omit it, unless the volume's [report.Snapdir] is visible.
 const SnapshotsDir = ".snapshots"
 
 const (

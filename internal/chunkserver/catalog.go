@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // catalogCache is the size of the cache that the catalogs of all disks of a node share, in bytes.
@@ -26,7 +27,7 @@ func (l *incarnation) reportCatalogs(ctx context.Context, term uint64) {
 	m := &wire.ReportCatalogs{Session: l.session}
 	for _, d := range l.present {
 		left := d.store.CatalogRebuild()
-		rebuilding := left != (ashlar.CatalogRebuild{}) && d.failed() == nil
+		rebuilding := left != (report.CatalogRebuild{}) && d.failed() == nil
 		if rebuilding {
 			m.Disks = append(m.Disks, wire.DiskCatalog{UUID: d.store.UUID(), CatalogRebuild: left})
 		}

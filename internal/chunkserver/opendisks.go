@@ -69,7 +69,7 @@ func (s *Server) openSuccessor(dir string) {
 // OpenDisk identifies a disk that the chunkserver has opened.
 type OpenDisk struct {
 	ID     ashlar.DiskID // 0 until the disk is registered
-	UUID   string        // as in ashlar.DiskStatus
+	UUID   string        // as in report.DiskStatus
 	Path   string
 	Failed bool // the disk has failed or stalled since it was opened
 }

@@ -16,13 +16,14 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // tierLeader is a leader with the pool "default". It reports the tiers in turn, and repeats the last one.
 // A tier without a state stands for none.
 type tierLeader struct {
 	adminconn.Route // nil: the commands use only Do and Close
-	tiers           []ashlar.TierStatus
+	tiers           []report.TierStatus
 	refusal         error
 	changes         []wire.Message
 }
@@ -35,7 +36,7 @@ func (l *tierLeader) Do(_ context.Context, req, reply wire.Message) (err error) 
 		l.changes = append(l.changes, req)
 		return l.refusal
 	}
-	st := ashlar.Status{Pools: []ashlar.PoolStatus{{Name: "default"}}}
+	st := report.Status{Pools: []report.PoolStatus{{Name: "default"}}}
 	if tier := l.tiers[0]; tier.State != "" {
 		tier.Pool = "default"
 		st.Tiers = append(st.Tiers, tier)
@@ -74,7 +75,7 @@ func (l *tierLeader) expect(t *testing.T, line string, exit int, texts ...string
 	}
 }
 
-var hddTier = ashlar.TierStatus{
+var hddTier = report.TierStatus{
 	State: admin.TierOn, Code: "4+2", Labels: []string{"hdd"}, AfterSeconds: 3600, Compress: true,
 	Disks: 6, Domains: 3, SurvivesDomains: 1, SurvivesDrives: 2, UsableBytes: 4 << 40, FreeBytes: 3 << 40,
 }
@@ -88,7 +89,7 @@ func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 		"--compress=false": {Code: code, Labels: hdd, AfterMs: 3600e3},
 		"--labels=":        {Code: code, Labels: []string{}, AfterMs: 3600e3, Compress: true},
 	} {
-		l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}}
+		l := &tierLeader{tiers: []report.TierStatus{hddTier}}
 		l.expect(t, "set default "+flags, exit.OK)
 		if want.Pool = "default"; len(l.changes) != 1 || !reflect.DeepEqual(l.changes[0], &want) {
 			t.Errorf("%s sent %+v, want %+v", flags, l.changes, want)
@@ -97,7 +98,7 @@ func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 }
 
 func TestTierSetAsksForForceAndSendsIt(t *testing.T) {
-	l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("set", ashlar.Invalid, "", errors.New("add --force"))}
+	l := &tierLeader{tiers: []report.TierStatus{hddTier}, refusal: ashlar.E("set", ashlar.Invalid, "", errors.New("add --force"))}
 	l.expect(t, "set default --code 2+1", exit.Usage, "add --force")
 	l.refusal = nil
 	l.expect(t, "set default --code 2+1 --force", exit.OK)
@@ -108,7 +109,7 @@ func TestTierSetAsksForForceAndSendsIt(t *testing.T) {
 
 func TestARemovalWaitsForTheSizesOfTheGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("remove", ashlar.Busy, "", errors.New("no report"))}
+		l := &tierLeader{tiers: []report.TierStatus{hddTier}, refusal: ashlar.E("remove", ashlar.Busy, "", errors.New("no report"))}
 		if l.expect(t, "off default", exit.Failed, "no report"); len(l.changes) < 10 {
 			t.Errorf("the command has tried only %d times", len(l.changes))
 		}
@@ -116,7 +117,7 @@ func TestARemovalWaitsForTheSizesOfTheGroups(t *testing.T) {
 }
 
 func TestANewTierWaitsADayAndReportsWhatItSurvives(t *testing.T) {
-	l := &tierLeader{tiers: []ashlar.TierStatus{{}, hddTier}}
+	l := &tierLeader{tiers: []report.TierStatus{{}, hddTier}}
 	l.expect(t, "set default --code 4+2", exit.OK, "1.5 times", "1 failure domain or 2 drives", "needs a replacement", "4 TiB usable")
 	if got := l.changes[0].(*wire.SetTier); got.AfterMs != 24*3600e3 || got.Compress || len(got.Labels) > 0 {
 		t.Errorf("sent %+v", got)
@@ -124,8 +125,8 @@ func TestANewTierWaitsADayAndReportsWhatItSurvives(t *testing.T) {
 }
 
 func TestTierSetRefusesWrongUsageWithoutAChange(t *testing.T) {
-	for _, tier := range []ashlar.TierStatus{{}, {State: admin.TierUnconfigured, Code: "2+1"}} {
-		l := &tierLeader{tiers: []ashlar.TierStatus{tier}}
+	for _, tier := range []report.TierStatus{{}, {State: admin.TierUnconfigured, Code: "2+1"}} {
+		l := &tierLeader{tiers: []report.TierStatus{tier}}
 		l.expect(t, "set default", exit.Usage, "--code is required")
 		l.expect(t, "set default --compress", exit.Usage, "--code is required")
 		l.expect(t, "set default --code 4,2", exit.Usage, "plus sign")
@@ -140,7 +141,7 @@ func TestTierSetRefusesWrongUsageWithoutAChange(t *testing.T) {
 
 func TestAWaitForATierReportsAPauseOnceAndTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &tierLeader{tiers: []ashlar.TierStatus{{State: admin.TierFlushing, BacklogBytes: 5 << 20, Paused: "no open set"}}}
+		l := &tierLeader{tiers: []report.TierStatus{{State: admin.TierFlushing, BacklogBytes: 5 << 20, Paused: "no open set"}}}
 		l.expect(t, "flush default --wait --timeout 1m", exit.Unavailable, "yet: no open set", "5 MiB is left", "paused, because no open set")
 	})
 }
@@ -148,7 +149,7 @@ func TestAWaitForATierReportsAPauseOnceAndTimesOut(t *testing.T) {
 func TestAWaitForATierSucceedsOnlyIfItsOwnWorkHasFinished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		states := func(first, then string) *tierLeader {
-			return &tierLeader{tiers: []ashlar.TierStatus{{State: first}, {State: then}}}
+			return &tierLeader{tiers: []report.TierStatus{{State: first}, {State: then}}}
 		}
 		states(admin.TierFlushing, admin.TierOn).expect(t, "flush default --wait", exit.OK, "flushed pool default")
 		states(admin.TierFlushing, admin.TierRemoving).expect(t, "flush default --wait", exit.Failed, `changed to "removing"`)
@@ -158,7 +159,7 @@ func TestAWaitForATierSucceedsOnlyIfItsOwnWorkHasFinished(t *testing.T) {
 }
 
 func TestTierStatusPrintsAnEmptyListAsJSON(t *testing.T) {
-	l := &tierLeader{tiers: []ashlar.TierStatus{{}}}
+	l := &tierLeader{tiers: []report.TierStatus{{}}}
 	l.expect(t, "status --json", exit.OK, "[]")
 	l.expect(t, "status default", exit.NotFound, "has no cold tier")
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
@@ -30,7 +31,7 @@ func (c *cluster) administrator() *advice.Administrator {
 	return &advice.Administrator{
 		T:   c.t,
 		Run: func(args ...string) (string, error) { return "", c.runCommand(c.ctx(), conn, args) },
-		Status: func() (*ashlar.Status, error) {
+		Status: func() (*report.Status, error) {
 			r, err := health.Look(c.ctx(), conn, 2*time.Second)
 			if err != nil {
 				return nil, err
@@ -46,7 +47,7 @@ func (c *cluster) administrator() *advice.Administrator {
 // aDayLater returns an administrator for whom every outage has lasted a day longer.
 func (c *cluster) aDayLater() *advice.Administrator {
 	conn, day := c.adminConn(), (24 * time.Hour).Seconds()
-	return &advice.Administrator{T: c.t, Status: func() (*ashlar.Status, error) {
+	return &advice.Administrator{T: c.t, Status: func() (*report.Status, error) {
 		st := c.status()
 		for i := range st.Masters {
 			st.Masters[i].Silent += day

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
@@ -151,8 +152,8 @@ func (s *diskSite) slowDown(d time.Duration) {
 
 func (s *diskSite) predictFailure() {
 	conn := s.adminConn()
-	err := state.Change(s.ctx(), conn, wire.DrivesPrefix("s1")+s.status().Disks[0].UUID, func(drives *[]ashlar.Drive) {
-		*drives = []ashlar.Drive{{SMART: ashlar.SMARTFailing}}
+	err := state.Change(s.ctx(), conn, wire.DrivesPrefix("s1")+s.status().Disks[0].UUID, func(drives *[]report.Drive) {
+		*drives = []report.Drive{{SMART: report.SMARTFailing}}
 	})
 	if err != nil {
 		s.t.Fatal(err)

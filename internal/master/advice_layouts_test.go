@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestAdviceForStoppedMachinesWorksOnEveryRecommendedLayout(t *testing.T) {
@@ -192,7 +193,7 @@ func TestAdviceForASlowNodeNamesNoDrainIntoFullDisksOnAnyRecommendedLayout(t *te
 func TestAdviceForAnUnencryptedDiskWorksOnEveryRecommendedLayout(t *testing.T) {
 	onLayouts(t, 1, func(s *diskSite, _ bool) {
 		s.servers[0].handle((&wire.GetEncryption{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
-			locations, err := json.Marshal([]ashlar.StorageLocation{{Node: "s1", Kind: ashlar.LocationDisk, Path: "/disk1", State: ashlar.LocationPlain}})
+			locations, err := json.Marshal([]report.StorageLocation{{Node: "s1", Kind: report.LocationDisk, Path: "/disk1", State: report.LocationPlain}})
 			return &wire.EncryptionReport{Locations: locations}, err
 		})
 		if err := state.Change(s.ctx(), s.adminConn(), wire.EncryptionDocument, func(e *wire.EncryptionSettings) { e.Required = true }); err != nil {

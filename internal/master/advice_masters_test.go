@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
@@ -102,8 +103,8 @@ func TestAdviceForAMasterThatWaitsForTheDisksLeadsToAHealthyCluster(t *testing.T
 // logReader returns an administrator who sees the problems that one master logs about itself. The
 // status lacks them while the master is no member.
 func (c *roles) logReader(name string) *advice.Administrator {
-	return &advice.Administrator{T: c.t, Status: func() (*ashlar.Status, error) {
-		return &ashlar.Status{Problems: c.state(name).Problems}, nil
+	return &advice.Administrator{T: c.t, Status: func() (*report.Status, error) {
+		return &report.Status{Problems: c.state(name).Problems}, nil
 	}}
 }
 

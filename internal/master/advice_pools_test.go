@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // newPool starts a cluster with one master, whose default pool has the given settings. Its fake
@@ -118,7 +119,7 @@ func TestAdviceForFailingDrivesLeadsToAHealthyCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newPool(t, wire.SetPool{Replicas: 2}, 3, 1)
 		a, conn, disk := c.administrator(), c.adminConn(), c.status().Disks[2]
-		record := func(drives ...ashlar.Drive) {
+		record := func(drives ...report.Drive) {
 			d, err := state.Find(c.ctx(), conn, wire.DrivesPrefix(disk.Node)+disk.UUID)
 			if err == nil {
 				d.Value, err = json.Marshal(drives)
@@ -130,7 +131,7 @@ func TestAdviceForFailingDrivesLeadsToAHealthyCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		good, failing := ashlar.Drive{}, ashlar.Drive{SMART: ashlar.SMARTFailing}
+		good, failing := report.Drive{}, report.Drive{SMART: report.SMARTFailing}
 		record(good, failing)
 		a.Problem(wire.RiskDiskSMART, "part of a redundant array, replace it there")
 		record(good, good)

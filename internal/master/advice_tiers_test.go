@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // breakDisk makes one of a chunkserver's disks fail.
@@ -112,7 +113,7 @@ func TestAdviceForUnavailableShardsNamesTheFilesAndLeadsToAHealthyCluster(t *tes
 		a.Problem(wire.RiskDiskFailed, "shards that cannot be rebuilt")
 
 		var names []string
-		err := c.adminConn().FindUnavailableFiles(c.ctx(), nil, func(f ashlar.AffectedFile) bool {
+		err := c.adminConn().FindUnavailableFiles(c.ctx(), nil, func(f report.AffectedFile) bool {
 			names = append(names, f.Text())
 			return true
 		}, nil)
@@ -171,7 +172,7 @@ func TestAdviceForStripesThatMayBeUnreadableLeadsToAHealthyCluster(t *testing.T)
 }
 
 func TestShardsThatAreRebuiltOrDrainedShowTheirProgress(t *testing.T) {
-	for _, reason := range []string{ashlar.RepairRestore, ashlar.RepairDrain} {
+	for _, reason := range []string{report.RepairRestore, report.RepairDrain} {
 		t.Run(reason, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, cold, shards := newLabeledTier(t)
@@ -184,7 +185,7 @@ func TestShardsThatAreRebuiltOrDrainedShowTheirProgress(t *testing.T) {
 					})
 				}
 				missing(size)
-				if reason == ashlar.RepairRestore {
+				if reason == report.RepairRestore {
 					cold[0].breakDisk(0)
 					c.administrator().Problem(wire.RiskDiskFailed, "disk 4")
 				}
@@ -192,7 +193,7 @@ func TestShardsThatAreRebuiltOrDrainedShowTheirProgress(t *testing.T) {
 				receiver := c.addColdNode(shards, 7)
 				c.do(c.dial("admin"), &wire.SetDisk{Disk: 4, Drain: true}, nil)
 				c.setPool(wire.SetPool{Resume: true})
-				repair := func() ashlar.Repair { return c.status().Pools[0].Repair }
+				repair := func() report.Repair { return c.status().Pools[0].Repair }
 				sets := uint64(c.status().Disks[3].ShardSets)
 				eventually(t, "all shards have a destination", func() bool { return repair().Left >= sets*size })
 				<-time.After(5 * time.Second)
@@ -206,7 +207,7 @@ func TestShardsThatAreRebuiltOrDrainedShowTheirProgress(t *testing.T) {
 				if r.Reason != reason || r.Done != sets*40*rate || r.Left != sets*60*rate || r.Rate/sets < rate*8/10 || r.Rate/sets > rate*12/10 || r.Time < 50 || r.Time > 70 {
 					t.Errorf("the progress of %d sets is %+v", sets, r)
 				}
-				if reason == ashlar.RepairRestore {
+				if reason == report.RepairRestore {
 					c.administrator().Problem(wire.RiskShardsDegraded, "to copy, done in about")
 				}
 				shards.setHolding(nil)
@@ -259,7 +260,7 @@ func TestAdviceForShardsWithoutSettingsLeadsToAHealthyCluster(t *testing.T) {
 		a.Problem(wire.RiskShardsUnavailable, "bring back any other disk that has shards")
 		shards.attach(servers[1])
 		shards.attach(servers[2])
-		c.awaitTier("the set has all its members", func(st ashlar.TierStatus) bool { return st.Sets.Closed == 1 })
+		c.awaitTier("the set has all its members", func(st report.TierStatus) bool { return st.Sets.Closed == 1 })
 		a.Follow(a.Problem(wire.RiskTierUnconfigured, "--code 2.1").Next, "tier off")
 		eventually(t, "the tier is gone", func() bool { return len(c.status().Tiers) == 0 })
 		a.Healthy(wire.RiskMastersCount)

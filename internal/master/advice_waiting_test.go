@@ -5,9 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
@@ -69,7 +69,7 @@ func TestAdviceToStartTheMasterWithTheCurrentMetadataLeadsToAHealthyCluster(t *t
 // of an earlier release.
 func (c *cluster) behindOldLeader(old func(*wire.Status)) *advice.Administrator {
 	a, conn := c.administrator(), c.adminConn()
-	a.Status = func() (*ashlar.Status, error) {
+	a.Status = func() (*report.Status, error) {
 		st := c.status()
 		old(st)
 		return health.Complete(c.ctx(), conn, st).Status, nil

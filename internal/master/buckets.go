@@ -36,7 +36,7 @@ func (l *lead) readSnapshot(o *wire.Operation) (reply wire.Message, current bool
 	ended := l.leases.ExclusiveEnded()
 	reply, err = l.readOnce(o, &visited)
 	visited.AddListed(reply)
-	return reply, !l.leases.Blocked(o.Session, visited.Inodes, ashlar.LeaseShared) && l.leases.ExclusiveEnded() == ended, err
+	return reply, !l.leases.Blocked(o.Session, visited.Inodes, wire.LeaseShared) && l.leases.ExclusiveEnded() == ended, err
 }
 
 // lowerWriteOnce lowers the exclusive leases on write-once files that a hello claims. No leader has
@@ -44,14 +44,14 @@ func (l *lead) readSnapshot(o *wire.Operation) (reply wire.Message, current bool
 func (l *lead) lowerWriteOnce(claimed []wire.HeldLease) error {
 	var exclusive []ashlar.Inode
 	for _, h := range claimed {
-		if h.Mode == ashlar.LeaseExclusive {
+		if h.Mode == wire.LeaseExclusive {
 			exclusive = append(exclusive, h.Inode)
 		}
 	}
 	writeOnce, err := l.writeOnceAmong(exclusive)
 	for n := range claimed {
 		if h := &claimed[n]; writeOnce[h.Inode] {
-			h.Mode = min(h.Mode, ashlar.LeaseShared)
+			h.Mode = min(h.Mode, wire.LeaseShared)
 		}
 	}
 	return err

@@ -88,7 +88,7 @@ func (h *holder) extend(ino ashlar.Inode, size uint64) {
 
 // tryRaise asks for the exclusive lease on an inode, and reports whether it was granted.
 func (h *holder) tryRaise(ino ashlar.Inode) bool {
-	h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: ino})
+	h.ask(wire.LeaseShared, &wire.GetAttr{Inode: ino})
 	var r wire.RaiseLeasesReply
 	h.c.do(h.Conn, &wire.RaiseLeases{Inodes: []ashlar.Inode{ino}}, &r)
 	return len(r.Inodes) == 1
@@ -113,7 +113,7 @@ func TestAReadOfABucketShowsWhatAMountHasBuffered(t *testing.T) {
 				pending(t, "the read", reading)
 				size++
 				h.extend(file.Inode, size)
-				h.give(ino, ashlar.LeaseShared, false)
+				h.give(ino, wire.LeaseShared, false)
 				ended(t, "the read", reading)
 			}
 			if o.Size != size-1 || len(page.Objects) != 1 || page.Objects[0].Size != size {
@@ -135,7 +135,7 @@ func TestAListingFromSummariesRecallsLeases(t *testing.T) {
 		reading := g.begin(&wire.ListObjects{BucketRef: testBucket, Limit: 9, Brief: true}, &page)
 		h.awaitRecall(file.Inode)
 		h.extend(file.Inode, file.Size+1)
-		h.give(file.Inode, ashlar.LeaseShared, false)
+		h.give(file.Inode, wire.LeaseShared, false)
 		ended(t, "the listing", reading)
 		if len(page.Objects) != 1 || page.Objects[0].Size != file.Size+1 {
 			t.Errorf("listed %+v after a mount has extended the file", page)
@@ -155,10 +155,10 @@ func TestAConditionIsEvaluatedAfterTheChangesOfAMount(t *testing.T) {
 		putting := g.begin(&wire.PutObject{BucketRef: testBucket, Key: "f", If: wire.Condition{Absent: true}}, &wire.BucketObject{})
 		h.awaitRecall(g.root)
 		g.c.do(h.Conn, &wire.Remove{Parent: g.root, Name: "f"}, &wire.Entry{})
-		h.give(g.root, ashlar.LeaseShared, false)
+		h.give(g.root, wire.LeaseShared, false)
 		h.awaitRecall(g.root)
 		pending(t, "the put", putting)
-		h.give(g.root, ashlar.LeaseNone, false)
+		h.give(g.root, wire.LeaseNone, false)
 		ended(t, "the put", putting)
 	})
 }
@@ -195,10 +195,10 @@ func TestRootOnAMountCannotChangeALockedObject(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		h, was, other := g.c.holder("mount"), g.put("d/f", wire.ObjectLock{}), g.put("other", wire.ObjectLock{})
 		ino := was.Inode
-		h.ask(ashlar.LeaseExclusive, &wire.Open{Inode: ino, Write: true})
+		h.ask(wire.LeaseExclusive, &wire.Open{Inode: ino, Write: true})
 		locking := g.begin(&wire.SetObject{BucketRef: testBucket, Key: "d/f", SetLegalHold: true, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}}, &wire.BucketObject{})
-		h.give(ino, ashlar.LeaseShared, true)
-		h.give(ino, ashlar.LeaseNone, true)
+		h.give(ino, wire.LeaseShared, true)
+		h.give(ino, wire.LeaseNone, true)
 		ended(t, "the lock", locking)
 		now := g.object(&wire.GetObject{BucketRef: testBucket, Key: "d/f"})
 		g.server.snapshot(func() {
@@ -206,10 +206,10 @@ func TestRootOnAMountCannotChangeALockedObject(t *testing.T) {
 				t.Errorf("the layer of the old write grants was not frozen: %+v", g.server.cuts)
 			}
 		})
-		dir := h.ask(ashlar.LeaseShared, &wire.Lookup{Parent: g.root, Name: "d"}).Attr.Inode
+		dir := h.ask(wire.LeaseShared, &wire.Lookup{Parent: g.root, Name: "d"}).Attr.Inode
 		remove := &wire.Remove{Parent: dir, Name: "f"}
 		for _, m := range []wire.Message{
-			&wire.Open{Inode: ino, Write: true}, &wire.Open{Inode: ino, Truncate: true}, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive},
+			&wire.Open{Inode: ino, Write: true}, &wire.Open{Inode: ino, Truncate: true}, &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive},
 			&wire.SetAttr{Inode: ino, Valid: wire.SetSize}, &wire.SetAttr{Inode: ino, Valid: wire.SetMode}, &wire.Reserve{Inode: ino, Len: 1},
 			&wire.Commit{Inode: ino, Layer: now.Data.Layer, Gen: now.Data.Gen, Size: 9}, &wire.Grow{Inode: ino, Layer: now.Data.Layer, Chunk: 1},
 			&wire.RemoveXattr{Inode: ino, Name: "trusted.ashlar.s3"}, &wire.Link{Inode: ino, Parent: dir, Name: "g"}, remove,
@@ -234,12 +234,12 @@ func TestRootOnAMountCannotChangeALockedObject(t *testing.T) {
 			t.Error("the lease was raised")
 		}
 		h.mu.Lock()
-		h.held[ino] = ashlar.LeaseExclusive
+		h.held[ino] = wire.LeaseExclusive
 		h.mu.Unlock()
 		g.c.kill("m1")
 		g.c.start(g.c.peers[0])
 		eventually(t, "every session has said hello", g.lead().opens.complete)
-		if l := g.lead(); l.leases.Blocked(g.Session(), []ashlar.Inode{ino}, ashlar.LeaseShared) {
+		if l := g.lead(); l.leases.Blocked(g.Session(), []ashlar.Inode{ino}, wire.LeaseShared) {
 			t.Error("a hello has claimed the exclusive lease")
 		}
 	})

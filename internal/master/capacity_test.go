@@ -7,15 +7,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
 func capacityAdministrator(t *testing.T, c *cluster) *advice.Administrator {
-	return &advice.Administrator{T: t, Status: func() (*ashlar.Status, error) { return c.status(), nil }}
+	return &advice.Administrator{T: t, Status: func() (*report.Status, error) { return c.status(), nil }}
 }
 
 func (f *fakeServer) setFree(bytes uint64) { f.snapshot(func() { f.disks[0].Free = bytes }) }

@@ -25,15 +25,15 @@ func TestACloneWaitsForWhoWritesItsSource(t *testing.T) {
 		server := c.fakeServer("s1", 1, 1)
 		h, other := c.holder("holder"), c.dial("other")
 		dir := c.makeVolume(other)
-		file := h.ask(ashlar.LeaseExclusive, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile, Mode: 0o644, Open: true})
+		file := h.ask(wire.LeaseExclusive, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile, Mode: 0o644, Open: true})
 		c.do(h.Conn, &wire.Grow{Inode: file.Attr.Inode, Layer: file.Object.Layer}, file)
 		var clone wire.Entry
 		cloning := c.begin(other, &wire.Clone{Source: file.Attr.Inode, Parent: dir, Name: "g"}, &clone)
 		eventually(t, "the lease is recalled", func() bool { _, ok := h.asked()[file.Attr.Inode]; return ok })
 		c.do(h.Conn, &wire.Commit{Inode: file.Attr.Inode, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 77}, &wire.Entry{})
 		pending(t, "the clone", cloning)
-		h.give(file.Attr.Inode, ashlar.LeaseNone, true)
-		h.give(dir, ashlar.LeaseNone, false)
+		h.give(file.Attr.Inode, wire.LeaseNone, true)
+		h.give(dir, wire.LeaseNone, false)
 		ended(t, "the clone", cloning)
 		c.do(other, &wire.GetAttr{Inode: file.Attr.Inode}, file)
 		if clone.Attr.Size != 77 || file.Object.Layer+1 != clone.Object.Layer {
@@ -61,7 +61,7 @@ func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
 		e := c.makeFile(conn, dir, "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
 		h := c.holder("holder")
-		h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: dir})
+		h.ask(wire.LeaseShared, &wire.GetAttr{Inode: dir})
 		l := c.leader().master.lead.Load()
 		o := &wire.Operation{
 			Session: conn.Session(), Seq: 500, Lowest: 400, Cred: root, Body: &wire.Clone{Source: e.Attr.Inode, Parent: dir, Name: "g"},
@@ -74,7 +74,7 @@ func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
 			t.Fatal(err)
 		}
 		tx := &readTx{store: l.m.store}
-		h.give(dir, ashlar.LeaseNone, false)
+		h.give(dir, wire.LeaseNone, false)
 		eventually(t, "the freeze is over", func() bool { _, pending := tx.Get(key.Cut(e.Object.Layer)); return !pending })
 		if _, kept := tx.Get(key.Result(o.Session, o.Seq)); !kept {
 			t.Fatal("the layer is frozen and its operation is not done")
@@ -107,10 +107,10 @@ func TestAFileThatIsOnlyCachedCanBeReplaced(t *testing.T) {
 		c.do(other, &wire.Commit{Inode: src.Attr.Inode, Layer: src.Object.Layer, Gen: src.Object.Gen, Size: 100}, src)
 		old := c.makeFile(other, dir, "old").Attr.Inode
 		for _, open := range []bool{false, true} {
-			h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: old})
+			h.ask(wire.LeaseShared, &wire.GetAttr{Inode: old})
 			var e wire.Entry
 			cloning := c.begin(other, &wire.Clone{Source: src.Attr.Inode, Parent: dir, Name: "old", Replace: true}, &e)
-			h.give(old, ashlar.LeaseNone, open)
+			h.give(old, wire.LeaseNone, open)
 			if err := <-cloning; ashlar.KindOf(err) == ashlar.Busy != open || !open && (err != nil || e.Attr.Inode != old || e.Attr.Size != 100) {
 				t.Fatalf("open %v: %v, %+v", open, err, e.Attr)
 			}

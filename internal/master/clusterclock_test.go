@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
@@ -85,7 +86,7 @@ func TestALeaderWithAWrongClockIsOutvotedAndNamed(t *testing.T) {
 				t.Errorf("the %s is %v", what, time.Unix(0, at))
 			}
 		}
-		a := &advice.Administrator{T: t, Status: func() (*ashlar.Status, error) { return c.status(), nil }}
+		a := &advice.Administrator{T: t, Status: func() (*report.Status, error) { return c.status(), nil }}
 		c.fakeServer("s1", 1, 1)
 		a.Problem(wire.RiskClockSkew, "node "+leader.name+" is 8760h0m.s ahead of the cluster time")
 		clocks[leader.name].Shift(0)

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // damageTest is a cluster with one file, whose chunkserver reports damage.
@@ -55,7 +56,7 @@ func (c *damageTest) extend(size uint64) {
 	c.do(c.conn, &wire.Commit{Inode: c.file.Attr.Inode, Layer: c.file.Object.Layer, Gen: c.file.Object.Gen, Size: size}, &wire.Entry{})
 }
 
-func (c *damageTest) listed() []ashlar.DamagedFile {
+func (c *damageTest) listed() []report.DamagedFile {
 	c.t.Helper()
 	list, err := c.adminConn().Damage(c.ctx())
 	if err != nil || list.Incomplete {

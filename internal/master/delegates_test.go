@@ -24,7 +24,7 @@ func (h *holder) returnLocks(ino ashlar.Inode) {
 	eventually(h.c.t, "locks are asked for", func() bool { return len(h.asked()) > 0 })
 	held := wire.OwnerLocks{Class: wire.LockPOSIX, Owner: 1, Ranges: wire.LockRanges{{End: 9, Type: wire.Exclusive, PID: 5}}}
 	h.c.do(h.Conn, &wire.ReturnLocks{Inode: ino, Held: []wire.OwnerLocks{held}}, nil)
-	h.give(ino, ashlar.LeaseExclusive, true)
+	h.give(ino, wire.LeaseExclusive, true)
 }
 
 // Whoever asks for a lock of a file of which another session grants them finds what is held
@@ -60,7 +60,7 @@ func TestLocksThatASessionGrantsAreKnownToWhoAsks(t *testing.T) {
 		if c.do(other, &wire.ListLocks{Limit: 10}, &list); len(list.Locks) > 0 {
 			t.Errorf("listed of a session that has left the file: %+v", list.Locks)
 		}
-		h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive})
+		h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive})
 		held := wire.OwnerLocks{Class: wire.LockPOSIX, Owner: 1, Ranges: wire.LockRanges{{End: 9, Type: wire.Exclusive, PID: 5}}}
 		c.do(h.Conn, &wire.ReturnLocks{Inode: ino, Held: []wire.OwnerLocks{held}}, nil)
 		if l.Start = 10; !c.set(other, l) {
@@ -75,7 +75,7 @@ func TestLocksThatASessionGrantsAreKnownToWhoAsks(t *testing.T) {
 		}()
 		h.returnLocks(ino)
 		eventually(t, "it waits", func() bool { return c.waiters() == 1 })
-		h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}) // to write under the lock
+		h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive}) // to write under the lock
 		pending(t, "the waiter", waiting)
 		c.set(h.Conn, whole(ino, wire.Unlocked))
 		ended(t, "the waiter", waiting)

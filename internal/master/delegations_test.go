@@ -59,7 +59,7 @@ func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		lease := &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}
+		lease := &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive}
 		if err := h.conn.Do(h.ctx, root, lease, nil); !wire.IsDelegated(err) || len(removed) > 0 {
 			t.Fatalf("the file was removed, or its own gateway may write it: %v", err)
 		}

@@ -151,7 +151,7 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 		e := c.makeFile(conn, c.makeVolume(conn), "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
 		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
-		h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: e.Attr.Inode, Mode: ashlar.LeaseExclusive})
+		h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: e.Attr.Inode, Mode: wire.LeaseExclusive})
 		l, cut := c.leader().master.lead.Load(), &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000}
 		done := make(chan struct{})
 		go func() {
@@ -170,7 +170,7 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 			t.Error("it was begun")
 		}
 		cutting := c.begin(conn, cut, e)
-		h.give(e.Attr.Inode, ashlar.LeaseNone, true)
+		h.give(e.Attr.Inode, wire.LeaseNone, true)
 		ended(t, "the truncate", cutting)
 	})
 }

@@ -174,8 +174,8 @@ func TestADelayedS3RequestDoesNotRemoveALaterObject(t *testing.T) {
 		d.c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: d.root}}}, nil)
 		d.refresh()
 		d.abandon(deleteKey("f"))()
-		h.give(ino, ashlar.LeaseShared, false)
-		h.give(ino, ashlar.LeaseNone, false)
+		h.give(ino, wire.LeaseShared, false)
+		h.give(ino, wire.LeaseNone, false)
 		synctest.Wait()
 		d.get("f")
 	})
@@ -290,9 +290,9 @@ func TestADelayedVolumeDeletionDoesNotRemoveLaterWrites(t *testing.T) {
 		d.c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: d.root}, {Inode: g}}}, nil)
 		start, done := time.Now(), d.c.begin(d.Conn, force, nil)
 		h.awaitRecall(f.Attr.Inode)
-		h.ask(ashlar.LeaseShared, &wire.Open{Inode: g, Write: true})
+		h.ask(wire.LeaseShared, &wire.Open{Inode: g, Write: true})
 		d.c.do(h.Conn, &wire.Commit{Inode: f.Attr.Inode, Layer: f.Object.Layer, Gen: f.Object.Gen, Size: 1 << 20}, nil)
-		h.give(f.Attr.Inode, ashlar.LeaseShared, true)
+		h.give(f.Attr.Inode, wire.LeaseShared, true)
 		if err := <-done; err != nil || time.Since(start) >= d.c.leader().master.cfg.Dead {
 			t.Errorf("the deletion returned %v after %v", err, time.Since(start))
 		}

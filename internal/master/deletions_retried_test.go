@@ -189,7 +189,7 @@ func TestAVolumeDeletionPausesWritersWhileItWaitsForAFlush(t *testing.T) {
 			if granted := h.tryRaise(g); granted != canceled {
 				t.Fatalf("a new exclusive lease was granted: %v", granted)
 			}
-			h.give(f, ashlar.LeaseShared, true)
+			h.give(f, wire.LeaseShared, true)
 			if err := <-done; (err != nil) != canceled {
 				t.Errorf("the deletion returned %v", err)
 			}

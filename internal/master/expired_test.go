@@ -5,7 +5,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -41,13 +40,13 @@ func TestALeaseRequestIsRepeatedIfItsSessionExpiresDuringAFreeze(t *testing.T) {
 			return &wire.Empty{}, nil
 		})
 		var e wire.Entry
-		answer := c.begin(writer.Conn, &wire.AcquireLease{Inode: f.Attr.Inode, Mode: ashlar.LeaseExclusive}, &e)
+		answer := c.begin(writer.Conn, &wire.AcquireLease{Inode: f.Attr.Inode, Mode: wire.LeaseExclusive}, &e)
 		tx := &readTx{store: c.leader().master.store}
 		eventually(t, "a freeze", func() bool { _, ok := tx.Get(key.Cut(f.Object.Layer)); return ok })
 		c.expireSession(writer.Conn)
 		release()
 		ended(t, "the lease request", answer)
-		if e.Lease != ashlar.LeaseExclusive || e.Object.Layer == f.Object.Layer {
+		if e.Lease != wire.LeaseExclusive || e.Object.Layer == f.Object.Layer {
 			t.Errorf("got lease %v on layer %d, want an exclusive lease on a new layer", e.Lease, e.Object.Layer)
 		}
 	})
@@ -55,7 +54,7 @@ func TestALeaseRequestIsRepeatedIfItsSessionExpiresDuringAFreeze(t *testing.T) {
 
 // I-3: an operation that has only waited for a recall has had no effect.
 func TestAnOperationIsRepeatedIfItsSessionExpiresDuringARecall(t *testing.T) {
-	for name, keep := range map[string]ashlar.LeaseMode{"open": ashlar.LeaseShared, "chmod": ashlar.LeaseNone} {
+	for name, keep := range map[string]wire.LeaseMode{"open": wire.LeaseShared, "chmod": wire.LeaseNone} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, h, conn, _, f := leased(t)

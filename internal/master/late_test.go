@@ -77,7 +77,7 @@ func TestAnAbandonedChangeIsRefusedWhileAnOlderOneWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, file := leased(t)
 		conn, l := c.dial("client"), c.leader().master.lead.Load()
-		second := h.ask(ashlar.LeaseExclusive, &wire.Make{Parent: dir, Name: "g", Type: ashlar.TypeFile, Open: true}).Attr.Inode
+		second := h.ask(wire.LeaseExclusive, &wire.Make{Parent: dir, Name: "g", Type: ashlar.TypeFile, Open: true}).Attr.Inode
 		chmod := func(ino ashlar.Inode, mode uint16) *wire.SetAttr {
 			return &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: mode}
 		}
@@ -92,7 +92,7 @@ func TestAnAbandonedChangeIsRefusedWhileAnOlderOneWaits(t *testing.T) {
 		var e wire.Entry
 		later := c.begin(conn, chmod(second, 0o400), &e)
 		synctest.Wait()
-		h.give(second, ashlar.LeaseNone, true)
+		h.give(second, wire.LeaseNone, true)
 		ended(t, "the third change", later)
 
 		// The second change was admitted, and reaches the evaluator only now.
@@ -100,7 +100,7 @@ func TestAnAbandonedChangeIsRefusedWhileAnOlderOneWaits(t *testing.T) {
 		if c.do(other, &wire.GetAttr{Inode: second}, &e); err == nil || e.Attr.Mode != 0o400 {
 			t.Errorf("the abandoned change returned %v, and the mode is %o", err, e.Attr.Mode)
 		}
-		h.give(file.Attr.Inode, ashlar.LeaseNone, true)
+		h.give(file.Attr.Inode, wire.LeaseNone, true)
 		ended(t, "the first change", older)
 		l.sessMu.Lock()
 		defer l.sessMu.Unlock()
@@ -283,8 +283,8 @@ func TestAnAbandonedUnlinkDoesNotRemoveAnotherClientsWrites(t *testing.T) {
 		}
 		synctest.Wait()
 		c.do(writer.Conn, &wire.Commit{Inode: file.Attr.Inode, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 77}, nil)
-		writer.give(file.Attr.Inode, ashlar.LeaseNone, false)
-		writer.give(dir, ashlar.LeaseNone, false)
+		writer.give(file.Attr.Inode, wire.LeaseNone, false)
+		writer.give(dir, wire.LeaseNone, false)
 		_, late := l.evaluated(c.ctx(), &wire.Operation{Session: idle.Session(), Generation: 1, Seq: 2, Lowest: 2, Cred: root, Body: unlink})
 		if err := writer.Do(c.ctx(), root, &wire.Lookup{Parent: dir, Name: "f"}, nil); err != nil {
 			t.Errorf("the late unlink returned %v, and the lookup %v", late, err)

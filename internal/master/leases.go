@@ -72,7 +72,7 @@ func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.R
 // acquire serves wire.AcquireLease: it is evaluated until the lease is granted.
 func (l *lead) acquire(ctx context.Context, o *wire.Operation) (wire.Message, error) {
 	m := o.Body.(*wire.AcquireLease)
-	if m.Mode == ashlar.LeaseNone {
+	if m.Mode == wire.LeaseNone {
 		return nil, ashlar.E("acquire lease", ashlar.Invalid, "", errors.New("the request does not specify a lease mode (a bug or version mismatch in the sender)"))
 	}
 	for {

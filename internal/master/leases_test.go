@@ -21,13 +21,13 @@ type holder struct {
 	rpc *rpc.Client
 
 	mu       sync.Mutex
-	held     map[ashlar.Inode]ashlar.LeaseMode
-	recalled map[ashlar.Inode]ashlar.LeaseMode // and what may be kept
+	held     map[ashlar.Inode]wire.LeaseMode
+	recalled map[ashlar.Inode]wire.LeaseMode // and what may be kept
 }
 
 func (c *cluster) holder(name string) *holder {
 	c.t.Helper()
-	h := &holder{c: c, held: map[ashlar.Inode]ashlar.LeaseMode{}, recalled: map[ashlar.Inode]ashlar.LeaseMode{}}
+	h := &holder{c: c, held: map[ashlar.Inode]wire.LeaseMode{}, recalled: map[ashlar.Inode]wire.LeaseMode{}}
 	cl := c.clientRPC(name)
 	conn := c.dialConfig(masterconn.Config{
 		RPC: cl, Name: name, Leases: h.leases, OnRecall: h.recall,
@@ -52,7 +52,7 @@ func (h *holder) recall(r wire.Recall) {
 }
 
 // ask does an operation and checks the lease on what it answers with.
-func (h *holder) ask(want ashlar.LeaseMode, m wire.Message) *wire.Entry {
+func (h *holder) ask(want wire.LeaseMode, m wire.Message) *wire.Entry {
 	h.c.t.Helper()
 	e := new(wire.Entry)
 	h.c.do(h.Conn, m, e)
@@ -61,11 +61,11 @@ func (h *holder) ask(want ashlar.LeaseMode, m wire.Message) *wire.Entry {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.held[e.Attr.Inode] = e.Lease; e.Lease == ashlar.LeaseNone {
+	if h.held[e.Attr.Inode] = e.Lease; e.Lease == wire.LeaseNone {
 		delete(h.held, e.Attr.Inode)
 	}
 	for _, a := range e.Also {
-		if a.Lease != ashlar.LeaseNone {
+		if a.Lease != wire.LeaseNone {
 			h.held[a.Attr.Inode] = a.Lease
 		}
 	}
@@ -73,7 +73,7 @@ func (h *holder) ask(want ashlar.LeaseMode, m wire.Message) *wire.Entry {
 }
 
 // give waits for a recall and answers it.
-func (h *holder) give(ino ashlar.Inode, keep ashlar.LeaseMode, open bool) {
+func (h *holder) give(ino ashlar.Inode, keep wire.LeaseMode, open bool) {
 	h.c.t.Helper()
 	eventually(h.c.t, "the lease is recalled", func() bool {
 		h.mu.Lock()
@@ -84,7 +84,7 @@ func (h *holder) give(ino ashlar.Inode, keep ashlar.LeaseMode, open bool) {
 	h.mu.Lock()
 	may := h.recalled[ino]
 	delete(h.recalled, ino)
-	if h.held[ino] = keep; keep == ashlar.LeaseNone {
+	if h.held[ino] = keep; keep == wire.LeaseNone {
 		delete(h.held, ino)
 	}
 	h.mu.Unlock()
@@ -109,7 +109,7 @@ func leased(t *testing.T) (c *cluster, h *holder, other *masterconn.Conn, dir as
 	c.fakeServer("s1", 1, 1)
 	h, other = c.holder("holder"), c.dial("other")
 	dir = c.makeVolume(other)
-	file = h.ask(ashlar.LeaseExclusive, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile, Mode: 0o644, Open: true})
+	file = h.ask(wire.LeaseExclusive, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile, Mode: 0o644, Open: true})
 	return c, h, other, dir, file
 }
 
@@ -123,7 +123,7 @@ func TestALookAtAFileWaitsForItsWriter(t *testing.T) {
 		eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
 		pending(t, "the look-up", looking)
 		c.do(h.Conn, &wire.Commit{Inode: file.Attr.Inode, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 77}, &wire.Entry{})
-		h.give(file.Attr.Inode, ashlar.LeaseShared, true)
+		h.give(file.Attr.Inode, wire.LeaseShared, true)
 		ended(t, "the look-up", looking)
 		if seen.Attr.Size != 77 {
 			t.Errorf("size %d, want what was committed", seen.Attr.Size)
@@ -133,10 +133,10 @@ func TestALookAtAFileWaitsForItsWriter(t *testing.T) {
 }
 
 // asked returns what is recalled now.
-func (h *holder) asked() map[ashlar.Inode]ashlar.LeaseMode {
+func (h *holder) asked() map[ashlar.Inode]wire.LeaseMode {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := map[ashlar.Inode]ashlar.LeaseMode{}
+	out := map[ashlar.Inode]wire.LeaseMode{}
 	for ino, m := range h.recalled {
 		out[ino] = m
 	}
@@ -147,16 +147,16 @@ func (h *holder) asked() map[ashlar.Inode]ashlar.LeaseMode {
 func TestAChangeWaitsForWhoMayHaveItCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, _ := leased(t)
-		d := h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755})
-		if h.held[dir] != ashlar.LeaseShared {
+		d := h.ask(wire.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755})
+		if h.held[dir] != wire.LeaseShared {
 			t.Fatal("no lease on the directory of a name that was made")
 		}
-		h.ask(ashlar.LeaseShared, &wire.Make{Parent: d.Attr.Inode, Name: "own", Type: ashlar.TypeDir, Mode: 0o755}) // it does not wait for itself
+		h.ask(wire.LeaseShared, &wire.Make{Parent: d.Attr.Inode, Name: "own", Type: ashlar.TypeDir, Mode: 0o755}) // it does not wait for itself
 		var gone wire.Entry
 		removing := c.begin(other, &wire.Rename{OldParent: dir, OldName: "d", NewParent: dir, NewName: "e"}, &gone)
-		h.give(dir, ashlar.LeaseNone, false)
+		h.give(dir, wire.LeaseNone, false)
 		pending(t, "before all is returned", removing)
-		h.give(d.Attr.Inode, ashlar.LeaseNone, false)
+		h.give(d.Attr.Inode, wire.LeaseNone, false)
 		ended(t, "the rename", removing)
 	})
 }
@@ -189,9 +189,9 @@ func TestLeasesOutliveALeaderChange(t *testing.T) {
 		c.kill(c.leader().name)
 		var e wire.Entry
 		changing := c.begin(other, &wire.SetAttr{Inode: file.Attr.Inode, Valid: wire.SetMode, Mode: 0o600}, &e)
-		h.give(file.Attr.Inode, ashlar.LeaseNone, false)
+		h.give(file.Attr.Inode, wire.LeaseNone, false)
 		ended(t, "the change", changing)
-		if h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive}).Attr.Mode != 0o600 {
+		if h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: wire.LeaseExclusive}).Attr.Mode != 0o600 {
 			t.Error("the lease came without the change")
 		}
 	})
@@ -203,10 +203,10 @@ func TestALeaseIsWaitedFor(t *testing.T) {
 		c, h, _, _, file := leased(t)
 		second := c.holder("second")
 		var e wire.Entry
-		asking := c.begin(second.Conn, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive}, &e)
-		h.give(file.Attr.Inode, ashlar.LeaseNone, false)
+		asking := c.begin(second.Conn, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: wire.LeaseExclusive}, &e)
+		h.give(file.Attr.Inode, wire.LeaseNone, false)
 		ended(t, "the lease", asking)
-		if e.Lease != ashlar.LeaseExclusive {
+		if e.Lease != wire.LeaseExclusive {
 			t.Errorf("a lease that is %v", e.Lease)
 		}
 	})
@@ -220,14 +220,14 @@ func TestALeaseOnAFileWithoutANameIsGiven(t *testing.T) {
 		c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
 		second := c.holder("second")
 		looking := c.begin(second.Conn, &wire.Lookup{Parent: dir, Name: "f"}, new(wire.Entry))
-		h.give(file.Attr.Inode, ashlar.LeaseShared, false)
+		h.give(file.Attr.Inode, wire.LeaseShared, false)
 		ended(t, "the look", looking)
 		var e wire.Entry
 		removing := c.begin(h.Conn, &wire.Remove{Parent: dir, Name: "f"}, &e)
-		second.give(file.Attr.Inode, ashlar.LeaseNone, false)
-		second.give(dir, ashlar.LeaseNone, false)
+		second.give(file.Attr.Inode, wire.LeaseNone, false)
+		second.give(dir, wire.LeaseNone, false)
 		ended(t, "the removal", removing)
-		h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive})
+		h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: wire.LeaseExclusive})
 	})
 }
 
@@ -238,8 +238,8 @@ func TestAFileStaysForItsLeaseholder(t *testing.T) {
 		c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
 		var e wire.Entry
 		removing := c.begin(other, &wire.Remove{Parent: dir, Name: "f"}, &e)
-		h.give(dir, ashlar.LeaseNone, false)
-		h.give(file.Attr.Inode, ashlar.LeaseNone, true) // it is open there again, which nobody knew
+		h.give(dir, wire.LeaseNone, false)
+		h.give(file.Attr.Inode, wire.LeaseNone, true) // it is open there again, which nobody knew
 		ended(t, "the removal", removing)
 		c.do(h.Conn, &wire.GetAttr{Inode: file.Attr.Inode}, &e)
 		c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
@@ -283,7 +283,7 @@ func (h *holder) raise(ino ashlar.Inode) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.held[ino] = ashlar.LeaseExclusive
+	h.held[ino] = wire.LeaseExclusive
 }
 
 // A file may be made, opened and unlinked before the leader hears of any of that.
@@ -319,8 +319,8 @@ func TestALookAtADirectoryWaitsForWhoChangesIt(t *testing.T) {
 			"looked up": &wire.Lookup{Parent: dir, Name: "looked up"}, "counted": &wire.GetAttr{Inode: dir},
 			"removed": &wire.Remove{Parent: dir, Name: "removed", Dir: true},
 		} {
-			if h.held[dir] == ashlar.LeaseNone {
-				h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: dir})
+			if h.held[dir] == wire.LeaseNone {
+				h.ask(wire.LeaseShared, &wire.GetAttr{Inode: dir})
 			}
 			h.raise(dir)
 			asking := c.begin(other, ask, new(wire.Entry))
@@ -335,13 +335,13 @@ func TestALookAtADirectoryWaitsForWhoChangesIt(t *testing.T) {
 				t.Fatal("the change is refused:", r.Results[0].What)
 			}
 			if wire.Changes(ask) {
-				h.give(dir, ashlar.LeaseNone, false)
-				h.give(numbers.First, ashlar.LeaseNone, false) // who has made it has it leased
+				h.give(dir, wire.LeaseNone, false)
+				h.give(numbers.First, wire.LeaseNone, false) // who has made it has it leased
 			} else {
-				h.give(dir, ashlar.LeaseShared, false)
+				h.give(dir, wire.LeaseShared, false)
 			}
 			if _, shown := ask.(*wire.Lookup); shown {
-				h.give(numbers.First, ashlar.LeaseShared, false)
+				h.give(numbers.First, wire.LeaseShared, false)
 			}
 			ended(t, "the answer", asking)
 			numbers.First += 2
@@ -354,7 +354,7 @@ func TestARefusalOfAFullDirectoryWaitsForWhoChangesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, _ := leased(t)
 		mkdir := func(parent ashlar.Inode, name string) ashlar.Inode {
-			return h.ask(ashlar.LeaseShared, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
+			return h.ask(wire.LeaseShared, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
 		}
 		for _, how := range []string{"rmdir", "rename"} {
 			parent := mkdir(dir, how)
@@ -372,8 +372,8 @@ func TestARefusalOfAFullDirectoryWaitsForWhoChangesIt(t *testing.T) {
 			pending(t, "the answer", done)
 			c.do(h.Conn, &wire.Remove{Parent: full, Name: "last", Dir: true}, new(wire.Entry))
 			c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: last}}}, nil)
-			h.give(full, ashlar.LeaseShared, false)
-			h.give(full, ashlar.LeaseNone, false) // for the change, which can now be made
+			h.give(full, wire.LeaseShared, false)
+			h.give(full, wire.LeaseNone, false) // for the change, which can now be made
 			if err := <-done; err != nil {
 				t.Errorf("%s of the emptied directory: %v", how, err)
 			}
@@ -386,8 +386,8 @@ func TestARefusalOfAFullDirectoryWaitsForWhoChangesIt(t *testing.T) {
 func TestWhatLeadsToADirectoryWaitsForWhoChangesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, _ := leased(t)
-		dir = h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "parent", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
-		d := h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
+		dir = h.ask(wire.LeaseShared, &wire.Make{Parent: dir, Name: "parent", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
+		d := h.ask(wire.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
 		c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: dir}}}, nil)
 		for _, ask := range []struct{ m, reply wire.Message }{
 			{&wire.Lookup{Parent: dir, Name: "d"}, new(wire.Entry)},
@@ -399,7 +399,7 @@ func TestWhatLeadsToADirectoryWaitsForWhoChangesIt(t *testing.T) {
 			go func() { done <- other.Do(ctx, root, ask.m, ask.reply) }()
 			eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
 			pending(t, "the answer", done)
-			h.give(d, ashlar.LeaseShared, false)
+			h.give(d, wire.LeaseShared, false)
 			ended(t, "the answer", done)
 		}
 	})
@@ -414,7 +414,7 @@ func TestLookupAndReaddirWaitForBufferedAttributesOfSymlinksAndSpecialFiles(t *t
 		ino, dir := numbers.First, top
 		for _, m := range []wire.Make{{Type: ashlar.TypeSymlink, Target: "f"}, {Type: ashlar.TypeFIFO}} {
 			for _, list := range []bool{false, true} {
-				dir = h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
+				dir = h.ask(wire.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
 				h.raise(dir)
 				m.Parent, m.Name, m.Mode, m.Exclusive = dir, "x", 0o644, true
 				c.do(h.Conn, &wire.Journal{List: []wire.Journaled{{At: time.Now().UnixNano(), Inode: ino, Body: &m}}}, new(wire.JournalReply))
@@ -426,7 +426,7 @@ func TestLookupAndReaddirWaitForBufferedAttributesOfSymlinksAndSpecialFiles(t *t
 				done := c.begin(other, ask, reply)
 				eventually(t, "the lease is recalled", func() bool { return len(h.asked())+len(done) > 0 })
 				pending(t, "the answer", done)
-				h.give(ino, ashlar.LeaseShared, false)
+				h.give(ino, wire.LeaseShared, false)
 				ended(t, "the answer", done)
 				ino += 2
 			}
@@ -455,7 +455,7 @@ func TestAnHeirGetsTheLeasesOfASessionThatItEnds(t *testing.T) {
 		}
 		pending(t, "the look-up", looking)
 		c.do(heir.Conn, commit, new(wire.Entry))
-		heir.give(ino, ashlar.LeaseShared, false)
+		heir.give(ino, wire.LeaseShared, false)
 		ended(t, "the look-up", looking)
 		if seen.Attr.Size != 77 {
 			t.Errorf("size %d, want what the heir has committed", seen.Attr.Size)

@@ -239,8 +239,8 @@ func (l *lead) read(ctx context.Context, o *wire.Operation) (wire.Message, error
 		// Before it is read: a change that comes into the state later may have been
 		// made before this was asked.
 		inos := slices.Concat(named, files)
-		if l.leases.Blocked(o.Session, inos, ashlar.LeaseShared) {
-			end, err := l.awaitLeases(ctx, o.Session, &leasing.Recall{Inodes: inos, Keep: ashlar.LeaseShared})
+		if l.leases.Blocked(o.Session, inos, wire.LeaseShared) {
+			end, err := l.awaitLeases(ctx, o.Session, &leasing.Recall{Inodes: inos, Keep: wire.LeaseShared})
 			if err != nil {
 				return nil, err
 			}

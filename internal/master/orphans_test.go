@@ -20,8 +20,8 @@ func pausedWithOrphans(t *testing.T, grace time.Duration) (*cluster, []ashlar.In
 	c.fakeServer("s1", 1, 1)
 	h := c.holder("paused")
 	m := &wire.Make{Parent: c.makeVolume(c.dial("admin")), Type: ashlar.TypeFile, Mode: 0o600, Open: true, Unnamed: true}
-	open, leased := h.ask(ashlar.LeaseNone, m).Attr.Inode, h.ask(ashlar.LeaseNone, m).Attr.Inode
-	h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: leased, Mode: ashlar.LeaseExclusive})
+	open, leased := h.ask(wire.LeaseNone, m).Attr.Inode, h.ask(wire.LeaseNone, m).Attr.Inode
+	h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: leased, Mode: wire.LeaseExclusive})
 	c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{leased}}, nil)
 	id, l := h.Session(), c.leader().master.lead.Load()
 	h.rpc.Close()
@@ -83,7 +83,7 @@ func TestAnOpenThatAReleaseOvertakesCountsOnlyIfItsClientStillWaits(t *testing.T
 				synctest.Wait()
 			}
 			c.do(other, &wire.Release{Inodes: []ashlar.Inode{ino}}, nil)
-			h.give(ino, ashlar.LeaseShared, false)
+			h.give(ino, wire.LeaseShared, false)
 			err := <-opened
 			synctest.Wait()
 			if open := c.leader().master.lead.Load().opens.has(other.Session(), ino); open == abandoned || (err != nil) != abandoned {

@@ -41,7 +41,7 @@ func (m *Master) quickOperation(r *rpc.Request, alone bool) (wire.Message, error
 			return nil, nil, rpc.Declined
 		}
 		named, _ := leasing.AsksOf(o.Body)
-		if l.leases.Blocked(o.Session, named, ashlar.LeaseShared) {
+		if l.leases.Blocked(o.Session, named, wire.LeaseShared) {
 			return nil, nil, rpc.Declined
 		}
 		reply, err := l.readOnce(o, nil)

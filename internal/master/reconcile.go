@@ -30,6 +30,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/tiering"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // This file starts a new group of masters from metadata that may be older than the data disks. All
@@ -52,7 +53,7 @@ type restartOptions struct {
 	by  wire.Actor
 	// backup and damaged are for the report.
 	backup  string
-	damaged []ashlar.MetadataCopy
+	damaged []report.MetadataCopy
 	asOf    int64 // time of the metadata; 0 means the time of its last change
 	// uncommitted is the end of a surviving master's log.
 	uncommitted []consensus.Entry
@@ -71,7 +72,7 @@ type reconciliation struct {
 	c      *Config
 	tx     *stagedTx
 	nodes  []*reachedNode
-	report ashlar.MetadataRestore
+	report report.MetadataRestore
 
 	replicas map[ashlar.PGID][]reachedReplica // on nodes
 
@@ -86,7 +87,7 @@ type reconciliation struct {
 // restartFrom reconciles the checkpoint in dir with the data disks, and makes it the state of this
 // master as the only voter of a new group. It consumes the checkpoint. Unless o.check is set, the
 // master must be stopped.
-func (c *Config) restartFrom(ctx context.Context, dir string, o restartOptions) (*ashlar.MetadataRestore, error) {
+func (c *Config) restartFrom(ctx context.Context, dir string, o restartOptions) (*report.MetadataRestore, error) {
 	staging := path.Join(c.Dir, stagingDir)
 	if err := c.FS.RemoveAll(staging); err != nil {
 		return nil, err
@@ -149,7 +150,7 @@ func (r *reconciliation) install(dir string, members []consensus.Member) error {
 // run makes all changes to the staged metadata. It returns the members of the new group.
 func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	tx := r.tx
-	r.report = ashlar.MetadataRestore{Source: r.why, Backup: r.backup, Damaged: r.damaged}
+	r.report = report.MetadataRestore{Source: r.why, Backup: r.backup, Damaged: r.damaged}
 	if err := r.catchUp(ctx); err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // If a restore misses that the disks are newer, a deleted file keeps its size and reads as zeros.
@@ -77,7 +78,7 @@ func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrashAndOfRevokedKeys(t *testin
 	for _, behind := range []bool{false, true} {
 		store, err := kv.Open(kv.Options{Dir: "staging", InMemory: true})
 		must(err)
-		r := &reconciliation{tx: newStagedTx(t.Context(), store), behind: behind, report: ashlar.MetadataRestore{Exact: true}}
+		r := &reconciliation{tx: newStagedTx(t.Context(), store), behind: behind, report: report.MetadataRestore{Exact: true}}
 		env := &namespace.Env{Now: 1, Opens: metatest.Opens{}, Placer: metatest.Groups(1), TrashRetention: int64(time.Hour)}
 		do := func(m wire.Message) wire.Message {
 			reply, _, _, err := namespace.Evaluate(r.tx, env, &namespace.Call{Cred: &root, Body: m})

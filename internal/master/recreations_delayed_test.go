@@ -67,7 +67,7 @@ func TestADelayedS3WriteDoesNotRecreateAFileThatAnotherProtocolRemoved(t *testin
 		d.makeBucket(wire.BucketSettings{})
 		d.c.do(d.Conn, putTagged("f", "first"), nil)
 		h, f := d.c.holder("mount"), d.inodeAt("f")
-		h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: d.root})
+		h.ask(wire.LeaseShared, &wire.GetAttr{Inode: d.root})
 		h.raise(d.root)
 		d.abandon(putTagged("f", "late"))()
 		h.awaitRecall(d.root)
@@ -153,7 +153,7 @@ func TestAMountDoesNotStarveAnS3Write(t *testing.T) {
 		d.c.do(d.other, &wire.Rename{OldParent: d.root, OldName: "f", NewParent: d.root, NewName: "g"}, nil)
 		var renamed <-chan error
 		d.wantAttempts(putTagged("f", ""), func() {
-			h.ask(ashlar.LeaseNone, &wire.GetAttr{Inode: d.root}) // so it cannot buffer a change of the name
+			h.ask(wire.LeaseNone, &wire.GetAttr{Inode: d.root}) // so it cannot buffer a change of the name
 			d.c.makeFile(d.other, d.root, "unrelated")
 			renamed = d.c.begin(d.other, &wire.Rename{OldParent: d.root, OldName: "g", NewParent: d.root, NewName: "f"}, nil)
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // growingSite is a cluster to which a test adds chunkservers one at a time.
@@ -58,7 +59,7 @@ func (s *growingSite) stopNode(i int) {
 func (s *growingSite) want(pool string, replicas, writeMin int) {
 	s.t.Helper()
 	pools := s.status().Pools
-	p := pools[slices.IndexFunc(pools, func(p ashlar.PoolStatus) bool { return p.Name == pool })]
+	p := pools[slices.IndexFunc(pools, func(p report.PoolStatus) bool { return p.Name == pool })]
 	if p.Replicas != replicas || p.WriteMin != writeMin {
 		s.t.Fatalf("pool %s has %d replicas and write-min %d, want %d and %d", pool, p.Replicas, p.WriteMin, replicas, writeMin)
 	}

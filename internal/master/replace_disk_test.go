@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // keepsDisk waits longer than the removal of a replaced disk takes, and checks that disk 1 is still known.
@@ -161,8 +162,8 @@ func TestNoAdviceNamesTheDirectoryOrDeviceThatANewDiskUses(t *testing.T) {
 		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
 		s.change(func() { s.paths = map[byte]string{99: "/disk1"} })
 		record := func(disk int, serial string) {
-			err := state.Change(s.ctx(), s.adminConn(), wire.DrivesPrefix("s1")+s.status().Disks[disk].UUID, func(drives *[]ashlar.Drive) {
-				*drives = []ashlar.Drive{{Device: "/dev/sdb", Serial: serial}}
+			err := state.Change(s.ctx(), s.adminConn(), wire.DrivesPrefix("s1")+s.status().Disks[disk].UUID, func(drives *[]report.Drive) {
+				*drives = []report.Drive{{Device: "/dev/sdb", Serial: serial}}
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -3,10 +3,10 @@ package master
 import (
 	"context"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Chunkservers send these reports in addition to their lease renewals.
@@ -55,7 +55,7 @@ func (l *lead) reportCatalogs(_ context.Context, r *rpc.Request) (wire.Message, 
 	if err != nil {
 		return nil, err
 	}
-	s.catalogs = make(map[wire.UUID]ashlar.CatalogRebuild, len(q.Disks))
+	s.catalogs = make(map[wire.UUID]report.CatalogRebuild, len(q.Disks))
 	for _, d := range q.Disks {
 		s.catalogs[d.UUID] = d.CatalogRebuild
 	}

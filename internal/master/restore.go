@@ -20,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // This file restores a backup on a master whose directory is empty.
@@ -64,7 +65,7 @@ func (r *Role) restoreMetadata(ctx context.Context, req *rpc.Request) (wire.Mess
 	return j.Poll(ctx, r.cfg.Clock)
 }
 
-func (r *Role) runRestore(q *wire.RestoreMetadata, by wire.Actor, j *leader.Job) (report *ashlar.MetadataRestore, err error) {
+func (r *Role) runRestore(q *wire.RestoreMetadata, by wire.Actor, j *leader.Job) (report *report.MetadataRestore, err error) {
 	c, ctx := &r.cfg, r.ctx
 	o := restartOptions{by: by, check: !q.Apply, withoutMissing: q.WithoutMissing, resetKeys: q.ResetKeys, rejoin: c.otherMasters(), progress: j.Progress}
 	silent, err := c.refuseLiveMetadata(ctx, append(c.knownAddrs(true), c.Addr))
@@ -168,7 +169,7 @@ func (c *Config) unpackNewest(ctx context.Context, id, dir string, o *restartOpt
 type copyError struct{ error }
 
 // unpack verifies a copy of a backup while it writes the records to a checkpoint in dir.
-func (c *Config) unpack(ctx context.Context, id string, at ashlar.MetadataCopy, dir string, o *restartOptions) (checkpoint string, err error) {
+func (c *Config) unpack(ctx context.Context, id string, at report.MetadataCopy, dir string, o *restartOptions) (checkpoint string, err error) {
 	disk, _ := backupfile.DiskOf(c.RPC.Call, at)
 	var done uint64
 	file, err := backupfile.NewReader(backupfile.Open(ctx, disk, id, func(n int) {

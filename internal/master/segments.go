@@ -48,14 +48,14 @@ func (l *lead) limitLayout(ino ashlar.Inode) error {
 		return err
 	}
 	inos := []ashlar.Inode{ino}
-	end, err := l.awaitLeases(l.ctx, 0, &leasing.Recall{Inodes: inos, Keep: ashlar.LeaseNone})
+	end, err := l.awaitLeases(l.ctx, 0, &leasing.Recall{Inodes: inos, Keep: wire.LeaseNone})
 	if err != nil {
 		return err
 	}
 	defer end()
 	err = l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		need, err := namespace.LimitCut(tx, ino)
-		if err != nil || need == nil || l.leases.Blocked(0, inos, ashlar.LeaseNone) || leasing.CheckChange(tx, nil, ino) != nil {
+		if err != nil || need == nil || l.leases.Blocked(0, inos, wire.LeaseNone) || leasing.CheckChange(tx, nil, ino) != nil {
 			return "", err
 		}
 		return fmt.Sprintf("cut of layer %d begins, to limit its layout", need.Layer), namespace.BeginCut(tx, need)

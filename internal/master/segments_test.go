@@ -71,14 +71,14 @@ func TestAFileOfAnOlderReleaseGetsALimitAfterItsWriterHasCommitted(t *testing.T)
 			t.Fatal(err)
 		}
 		h := c.holder("writer")
-		h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive})
+		h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive})
 		commit := &wire.Commit{Inode: ino, Layer: e.Object.Layer, Gen: 1, Size: severalSegments}
 		c.do(h.Conn, commit, new(wire.Entry))
 		eventually(t, "the lease is recalled", func() bool { _, ok := h.asked()[ino]; return ok })
 		var before wire.Entry
 		commit.Size *= 2 // written meanwhile
 		c.do(h.Conn, commit, &before)
-		h.give(ino, ashlar.LeaseNone, true)
+		h.give(ino, wire.LeaseNone, true)
 		eventually(t, "the layout has a limit", func() bool {
 			c.do(conn, &wire.GetAttr{Inode: ino}, e)
 			return e.Object.Layout.Limit != 0

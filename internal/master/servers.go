@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // server is what the leader knows of a chunkserver beside its record.
@@ -28,7 +29,7 @@ type server struct {
 	renewed     clock.Time
 	disks       map[wire.UUID]wire.DiskInfo
 	space       map[wire.UUID]wire.DiskSpace
-	catalogs    map[wire.UUID]ashlar.CatalogRebuild
+	catalogs    map[wire.UUID]report.CatalogRebuild
 	restoring   []wire.UUID                          // disks with missing chunk files
 	progress    map[status.Replica]wire.SyncProgress // replaced, never changed
 	silent      []wire.Silence

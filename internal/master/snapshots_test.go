@@ -26,7 +26,7 @@ func snapshotCluster(t *testing.T) (c *cluster, admin *masterconn.Conn, volume *
 }
 
 func (h *holder) makeWritten(dir ashlar.Inode, name string) *wire.Entry {
-	f := h.ask(ashlar.LeaseExclusive, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile, Mode: 0o644, Open: true})
+	f := h.ask(wire.LeaseExclusive, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile, Mode: 0o644, Open: true})
 	h.c.do(h.Conn, &wire.Grow{Inode: f.Attr.Inode, Layer: f.Object.Layer}, f)
 	h.c.do(h.Conn, &wire.Commit{Inode: f.Attr.Inode, Layer: f.Object.Layer, Gen: f.Object.Gen, Size: 10}, f)
 	return f
@@ -44,26 +44,26 @@ func TestASnapshotWaitsForWritersAndThenFreezesTheirFiles(t *testing.T) {
 		writer.awaitRecall(ino)
 		c.do(writer.Conn, &wire.Commit{Inode: ino, Layer: f.Object.Layer, Gen: f.Object.Gen, Size: 77}, &wire.Entry{})
 		pending(t, "the snapshot", taking)
-		writer.give(ino, ashlar.LeaseShared, true)
+		writer.give(ino, wire.LeaseShared, true)
 		ended(t, "the snapshot", taking)
 
-		past := reader.ask(ashlar.LeaseShared, &wire.Lookup{Parent: s.Root, Name: "f"})
+		past := reader.ask(wire.LeaseShared, &wire.Lookup{Parent: s.Root, Name: "f"})
 		if past.Attr.Size != 77 || past.Object.Layer != f.Object.Layer {
 			t.Fatalf("the snapshot has %d bytes in layer %d", past.Attr.Size, past.Object.Layer)
 		}
-		writer.ask(ashlar.LeaseShared, &wire.Open{Inode: ino, Write: true})
+		writer.ask(wire.LeaseShared, &wire.Open{Inode: ino, Write: true})
 		var raised wire.RaiseLeasesReply
 		if c.do(writer.Conn, &wire.RaiseLeases{Inodes: []ashlar.Inode{ino}}, &raised); len(raised.Inodes) > 0 {
 			t.Fatal("a client of an earlier release may write to the snapshot's layer")
 		}
 
 		var live wire.Entry
-		acquiring := c.begin(writer.Conn, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}, &live)
+		acquiring := c.begin(writer.Conn, &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive}, &live)
 		reader.awaitRecall(past.Attr.Inode) // it has cached the layer
-		reader.give(past.Attr.Inode, ashlar.LeaseNone, false)
+		reader.give(past.Attr.Inode, wire.LeaseNone, false)
 		ended(t, "the lease request", acquiring)
-		past = reader.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: past.Attr.Inode})
-		if live.Lease != ashlar.LeaseExclusive || live.Object.Layer == f.Object.Layer || past.Object.Layer != live.Object.Layer+1 {
+		past = reader.ask(wire.LeaseShared, &wire.GetAttr{Inode: past.Attr.Inode})
+		if live.Lease != wire.LeaseExclusive || live.Object.Layer == f.Object.Layer || past.Object.Layer != live.Object.Layer+1 {
 			t.Fatalf("lease %v on layer %d; the snapshot has layer %d", live.Lease, live.Object.Layer, past.Object.Layer)
 		}
 	})
@@ -77,14 +77,14 @@ func TestADeletedSnapshotIsFreedAfterItsLeasesAreReturned(t *testing.T) {
 		var s wire.VolumeSnapshot
 		c.do(admin, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &s)
 		reader := c.holder("reader")
-		reader.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: s.Root})
+		reader.ask(wire.LeaseShared, &wire.GetAttr{Inode: s.Root})
 		c.do(admin, &wire.DeleteSnapshot{Volume: v.ID, ID: s.ID}, &wire.Empty{})
 		reader.awaitRecall(s.Root)
 		var list wire.SnapshotList
 		if c.do(admin, &wire.ListSnapshots{Volume: v.ID}, &list); list.Deleting != 1 || len(list.List) != 0 {
 			t.Fatalf("%+v", list)
 		}
-		reader.give(s.Root, ashlar.LeaseNone, false)
+		reader.give(s.Root, wire.LeaseNone, false)
 		c.awaitNoSnapshots(v.ID)
 		if err := admin.Do(c.ctx(), ashlar.Cred{}, &wire.GetAttr{Inode: s.Root}, &wire.Entry{}); !errors.Is(err, ashlar.Stale) {
 			t.Fatal(err)

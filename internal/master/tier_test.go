@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 var code21 = wire.Code{Data: 2, Parity: 1}
@@ -107,11 +108,11 @@ func newTier(t *testing.T, nodes int) (*cluster, []*fakeServer, *fakeShards) {
 	return c, servers, shards
 }
 
-func allOpen(st ashlar.TierStatus) bool {
-	return st.Sets.Open > 0 && st.Sets == ashlar.ShardSetCounts{Open: st.Sets.Open} && !st.Partial
+func allOpen(st report.TierStatus) bool {
+	return st.Sets.Open > 0 && st.Sets == report.ShardSetCounts{Open: st.Sets.Open} && !st.Partial
 }
 
-func (c *cluster) awaitTier(what string, ok func(ashlar.TierStatus) bool) (st ashlar.TierStatus) {
+func (c *cluster) awaitTier(what string, ok func(report.TierStatus) bool) (st report.TierStatus) {
 	c.t.Helper()
 	eventually(c.t, what, func() bool {
 		all := c.status().Tiers
@@ -149,7 +150,7 @@ func TestATierGetsSetsIsFlushedAndIsRemoved(t *testing.T) {
 		c.do(conn, &wire.FlushTier{Pool: "default"}, nil)
 		eventually(t, "the nodes learn of the flush", func() bool { return shards.current().Policies[0].Flush })
 		shards.with(func() { shards.group = nil })
-		c.awaitTier("the flush ends", func(st ashlar.TierStatus) bool { return st.State == "on" })
+		c.awaitTier("the flush ends", func(st report.TierStatus) bool { return st.State == "on" })
 
 		c.do(conn, &wire.RemoveTier{Pool: "default"}, nil)
 		eventually(t, "the tier is gone", func() bool {

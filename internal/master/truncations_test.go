@@ -106,7 +106,7 @@ func TestAnAbandonedTruncationDoesNotRemoveAnotherClientsWrites(t *testing.T) {
 		d.write(200)
 		d.refused() // without leases
 		d.op.Leases = true
-		d.client.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: d.file.Attr.Inode}) // a second delayed request
+		d.client.ask(wire.LeaseShared, &wire.GetAttr{Inode: d.file.Attr.Inode}) // a second delayed request
 		d.refused()
 		d.kill(d.lead().m.cfg.Name)
 		d.wantSize(200)
@@ -177,7 +177,7 @@ func TestWritersCannotStarveATruncation(t *testing.T) {
 		d.write(200)
 		d.op.If = d.refused()
 		ino, start := d.file.Attr.Inode, time.Now()
-		d.holder("reader").ask(ashlar.LeaseNone, &wire.GetAttr{Inode: ino})
+		d.holder("reader").ask(wire.LeaseNone, &wire.GetAttr{Inode: ino})
 		touching := d.begin(d.writer, &wire.SetAttr{Inode: ino, Valid: wire.SetMtimeNow}, &wire.Entry{})
 		extending := d.begin(d.writer, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 300}, &wire.Entry{})
 		pending(t, "the change of the time", touching)

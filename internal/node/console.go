@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // consoleConnections limits the connections of browsers and scrapers. They count towards ownDescriptors.
@@ -112,7 +113,7 @@ func (n *Node) consoleLink(port *console.Port, gate *access.Gate, r *rpc.Request
 
 // PageConn returns a connection for a command that fills a page of the console. It reads over the
 // node's connections. Its Status method returns status, unless that is nil.
-func (n *Node) PageConn(conf client.Config, status *ashlar.Status) *admin.Conn {
+func (n *Node) PageConn(conf client.Config, status *report.Status) *admin.Conn {
 	return plumbing.PageConn(conf, n.client, n.leader, status)
 }
 

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // This file keeps the node's roles and the cluster's record of them in agreement.
@@ -85,7 +85,7 @@ func (n *Node) deregisterChunkserver(ctx context.Context) {
 	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
 		st, err := n.conn.Status(ctx)
 		if err == nil {
-			i := slices.IndexFunc(st.Nodes, func(c ashlar.NodeStatus) bool { return c.Name == n.conf.Name })
+			i := slices.IndexFunc(st.Nodes, func(c report.NodeStatus) bool { return c.Name == n.conf.Name })
 			if i < 0 || st.Nodes[i].Addr != n.conf.Advertise { // another machine may have the same name
 				return
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // InNode returns conf for a client inside a node. The client calls the servers in local without
@@ -63,7 +64,7 @@ func NodeConn(conf client.Config, c *rpc.Client, leader *masterconn.Leader) *adm
 
 // PageConn is NodeConn for a page of the console. Its requests time out. Its Status method returns
 // status, unless that is nil.
-func PageConn(conf client.Config, c *rpc.Client, leader *masterconn.Leader, status *ashlar.Status) *admin.Conn {
+func PageConn(conf client.Config, c *rpc.Client, leader *masterconn.Leader, status *report.Status) *admin.Conn {
 	return newConn(conf, adminconn.Shared(caller(conf), c, leader), adminconn.Options{Timeout: adminconn.DefaultTimeout, Status: status})
 }
 

@@ -7,16 +7,17 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // These methods adapt an exported file to another cluster. They return a sentence for each adaptation.
 
 // FitPools reduces the pools and tiers that the disks of a cluster cannot hold, counting the labels that the file gives them.
-func (f *File) FitPools(st *ashlar.Status) (notes []string) {
-	disks := slices.DeleteFunc(slices.Clone(st.Disks), func(d ashlar.DiskStatus) bool { return d.State != "ok" })
+func (f *File) FitPools(st *report.Status) (notes []string) {
+	disks := slices.DeleteFunc(slices.Clone(st.Disks), func(d report.DiskStatus) bool { return d.State != "ok" })
 	for _, raw := range f.items[diskKind.name] {
 		want, _ := diskKind.decode(raw, nil) // Parse has checked the item
-		if i := slices.IndexFunc(disks, func(d ashlar.DiskStatus) bool { return d.Node == want.Node && d.Path == want.Path }); i >= 0 {
+		if i := slices.IndexFunc(disks, func(d report.DiskStatus) bool { return d.Node == want.Node && d.Path == want.Path }); i >= 0 {
 			disks[i].Labels = want.Labels
 		}
 	}
@@ -47,12 +48,12 @@ func (f *File) FitPools(st *ashlar.Status) (notes []string) {
 }
 
 // countDomains returns the number of failure domains that have a disk for a pool.
-func countDomains(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) int {
+func countDomains(p *pool, disks []report.DiskStatus, nodes []report.NodeStatus) int {
 	return len(disksByDomain(p, disks, nodes))
 }
 
 // disksByDomain counts a pool's disks in each failure domain.
-func disksByDomain(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) map[string]int {
+func disksByDomain(p *pool, disks []report.DiskStatus, nodes []report.NodeStatus) map[string]int {
 	racks := map[string]string{}
 	for _, n := range nodes {
 		racks[n.Name] = n.Rack

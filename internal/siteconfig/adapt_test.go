@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestAFileIsFittedToOtherNodesAndDisks(t *testing.T) {
@@ -22,8 +22,8 @@ pool = [
 	if err != nil {
 		t.Fatal(err)
 	}
-	st := &ashlar.Status{Disks: []ashlar.DiskStatus{{Node: "a", Path: "/d", State: "ok"}, {Node: "b", Path: "/d", State: "ok"}}}
-	st.Nodes = []ashlar.NodeStatus{{Name: "a"}, {Name: "b"}}
+	st := &report.Status{Disks: []report.DiskStatus{{Node: "a", Path: "/d", State: "ok"}, {Node: "b", Path: "/d", State: "ok"}}}
+	st.Nodes = []report.NodeStatus{{Name: "a"}, {Name: "b"}}
 	known := []string{"a", "b"}
 	want := []string{
 		`pool fast uses all disks, because none has the labels ["ssd"]`,

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // cluster gives the kinds access to a cluster.
@@ -19,7 +20,7 @@ type cluster struct {
 	docs    ashlar.DocumentStore
 	sources units.Cluster
 	secret  []byte
-	status  *ashlar.Status // before the first change
+	status  *report.Status // before the first change
 	keyDir  string
 	force   bool // Options.Force
 	warn    func(string)
@@ -58,8 +59,8 @@ func (c *cluster) warnOfSecret(err error) {
 	}
 }
 
-func (c *cluster) volumeStatus(name string) *ashlar.VolumeStatus {
-	if i := slices.IndexFunc(c.status.Volumes, func(v ashlar.VolumeStatus) bool { return v.Name == name }); i >= 0 {
+func (c *cluster) volumeStatus(name string) *report.VolumeStatus {
+	if i := slices.IndexFunc(c.status.Volumes, func(v report.VolumeStatus) bool { return v.Name == name }); i >= 0 {
 		return &c.status.Volumes[i]
 	}
 	return nil

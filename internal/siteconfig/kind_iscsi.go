@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // readTargets returns the items that list finds in the iSCSI configuration.
@@ -145,7 +145,7 @@ var targetKind = &kind[admin.Target]{
 		if have == nil {
 			return nil, nil
 		}
-		hosts := weakening.TargetDisruptions(have, want).WithoutNotices().Effects(func() ([]ashlar.TargetSession, error) { return r.live.conn.AllTargetSessions(ctx) })
+		hosts := weakening.TargetDisruptions(have, want).WithoutNotices().Effects(func() ([]report.TargetSession, error) { return r.live.conn.AllTargetSessions(ctx) })
 		return append(weakening.Target(have, want), hosts...), nil
 	},
 }

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // key has the rights of a client key.
@@ -138,7 +138,7 @@ func checkKey(ctx context.Context, r *review, want, have *key) error {
 	for _, name := range want.Images {
 		if want.Provision {
 			err = cmp.Or(err, r.needPool(name))
-		} else if !r.imagePools[name] && !slices.ContainsFunc(r.live.status.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == name }) {
+		} else if !r.imagePools[name] && !slices.ContainsFunc(r.live.status.Images, func(i report.ImagesStatus) bool { return i.Pool == name }) {
 			return fmt.Errorf("pool %q has no images; create one first", name)
 		}
 	}

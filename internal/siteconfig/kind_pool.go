@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 type disk struct {
@@ -30,15 +31,15 @@ var diskKind = &kind[disk]{
 	blank:    func(d *disk) bool { return len(d.Labels) == 0 },
 	read: func(_ context.Context, c *cluster) ([]disk, error) {
 		// A disk is named by its path, which a replaced disk has passed on.
-		disks := slices.DeleteFunc(slices.Clone(c.status.Disks), func(d ashlar.DiskStatus) bool { return d.PathUsedBy != 0 })
-		return convert(disks, func(d *ashlar.DiskStatus) disk { return disk{d.Node, d.Path, d.Labels, ashlar.DiskID(d.ID)} }), nil
+		disks := slices.DeleteFunc(slices.Clone(c.status.Disks), func(d report.DiskStatus) bool { return d.PathUsedBy != 0 })
+		return convert(disks, func(d *report.DiskStatus) disk { return disk{d.Node, d.Path, d.Labels, ashlar.DiskID(d.ID)} }), nil
 	},
 	check: func(_ context.Context, r *review, want, have *disk) error {
 		if have == nil {
 			r.manual("the cluster has no such disk; label another disk with `ashlar disk set`")
 			return errManual
 		}
-		i := slices.IndexFunc(r.disks, func(d ashlar.DiskStatus) bool { return ashlar.DiskID(d.ID) == have.id })
+		i := slices.IndexFunc(r.disks, func(d report.DiskStatus) bool { return ashlar.DiskID(d.ID) == have.id })
 		r.ifValid = append(r.ifValid, func() { r.disks[i].Labels = want.Labels })
 		return schema.CheckLabels(want.Labels)
 	},
@@ -92,9 +93,9 @@ func cleanPool(_ context.Context, r *review, want, have *pool) error {
 }
 
 func readPools(_ context.Context, c *cluster) ([]pool, error) {
-	return convert(c.status.Pools, func(s *ashlar.PoolStatus) pool {
+	return convert(c.status.Pools, func(s *report.PoolStatus) pool {
 		p := pool{Pool: schema.PoolOf(s)}
-		if i := slices.IndexFunc(c.status.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == s.Name }); i >= 0 {
+		if i := slices.IndexFunc(c.status.Images, func(i report.ImagesStatus) bool { return i.Pool == s.Name }); i >= 0 {
 			trash := c.status.Images[i].Trash
 			p.ImageTrash, p.trashEntries = new(schema.FromSeconds(trash.Retention)), trash.Entries
 		}
@@ -145,7 +146,7 @@ func (r *review) checkDomains(want, have *pool) error {
 }
 
 // LabelWarning returns a warning if no disk has all labels of a pool, and otherwise "".
-func LabelWarning(labels []string, disks []ashlar.DiskStatus) string {
+func LabelWarning(labels []string, disks []report.DiskStatus) string {
 	if len(labels) == 0 || countDomains(&pool{Pool: schema.Pool{Labels: labels}}, disks, nil) > 0 {
 		return ""
 	}

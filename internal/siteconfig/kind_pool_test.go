@@ -3,9 +3,9 @@ package siteconfig
 import (
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // reviewPool reviews the settings of a pool in a cluster of three nodes that has a volume.
@@ -15,7 +15,7 @@ func reviewPool(t *testing.T, settings string, have *pool, o Options) (*pool, er
 		t.Fatal(err)
 	}
 	st := threeByTwo()
-	st.Volumes = []ashlar.VolumeStatus{{Name: "v"}}
+	st.Volumes = []report.VolumeStatus{{Name: "v"}}
 	r := &review{raw: f.items[poolKind.name][0], planner: &planner{options: o, imagePools: map[string]bool{}, live: &cluster{status: st}, disks: st.Disks}}
 	want, err := poolKind.decode(r.raw, have)
 	if err == nil {

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 var tierKind = &kind[schema.Tier]{
@@ -63,7 +63,7 @@ func checkTier(ctx context.Context, r *review, want, have *schema.Tier) error {
 
 // checkLayout fails if the pool's replicas or the disks cannot protect the code. The masters make the
 // final decision, because only they know which disks share a drive.
-func checkLayout(t *schema.Tier, p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) error {
+func checkLayout(t *schema.Tier, p *pool, disks []report.DiskStatus, nodes []report.NodeStatus) error {
 	code := t.Options(false).Code
 	if p.Replicas <= code.Parity {
 		return fmt.Errorf("the code %v needs a pool with at least %d replicas", code, code.Parity+1)
@@ -92,7 +92,7 @@ func (r *review) checkReplicasForTier(want *pool) error {
 }
 
 // fitTier adapts the tier of a pool to the disks, or removes it from the file.
-func (f *File) fitTier(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) (notes []string) {
+func (f *File) fitTier(p *pool, disks []report.DiskStatus, nodes []report.NodeStatus) (notes []string) {
 	f.items[tierKind.name] = slices.DeleteFunc(f.items[tierKind.name], func(raw rawItem) bool {
 		t, _ := tierKind.decode(raw, nil) // Parse has checked the item
 		if t.Pool != p.Name {

@@ -6,27 +6,27 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // threeByTwo has three nodes, each with a hard disk and another disk, and the pool p with three replicas.
-func threeByTwo(tiers ...ashlar.TierStatus) *ashlar.Status {
-	st := &ashlar.Status{Pools: []ashlar.PoolStatus{{Name: "p", Replicas: 3, Domain: "node"}}, Tiers: tiers}
+func threeByTwo(tiers ...report.TierStatus) *report.Status {
+	st := &report.Status{Pools: []report.PoolStatus{{Name: "p", Replicas: 3, Domain: "node"}}, Tiers: tiers}
 	for _, node := range []string{"a", "b", "c"} {
 		id := uint32(len(st.Disks) + 1)
-		st.Disks = append(st.Disks, ashlar.DiskStatus{ID: id, Node: node, State: "ok", Labels: []string{"hdd"}}, ashlar.DiskStatus{ID: id + 1, Node: node, State: "ok"})
+		st.Disks = append(st.Disks, report.DiskStatus{ID: id, Node: node, State: "ok", Labels: []string{"hdd"}}, report.DiskStatus{ID: id + 1, Node: node, State: "ok"})
 	}
 	return st
 }
 
 func TestATierIsValidatedAgainstItsPoolAndTheDisks(t *testing.T) {
-	present := func(state string) []ashlar.TierStatus {
-		return []ashlar.TierStatus{{Pool: "p", State: state, Code: "4+2", AfterSeconds: 60}}
+	present := func(state string) []report.TierStatus {
+		return []report.TierStatus{{Pool: "p", State: state, Code: "4+2", AfterSeconds: 60}}
 	}
 	for _, c := range []struct {
 		file  string
-		tiers []ashlar.TierStatus
+		tiers []report.TierStatus
 		want  string
 	}{
 		{`tier = [{ pool = "p", code = "4+2" }]`, nil, "create"},

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func modeText(mode uint16) string { return fmt.Sprintf("%04o", mode&0o7777) }
@@ -52,7 +53,7 @@ var volumeKind = &kind[schema.Volume]{
 
 // checkVolumeNotInTrash keeps an empty volume from taking the name of one that can still be restored.
 func checkVolumeNotInTrash(r *review, name string) error {
-	if slices.ContainsFunc(r.live.status.DeletedVolumes, func(v ashlar.DeletedVolume) bool { return v.Name == name }) {
+	if slices.ContainsFunc(r.live.status.DeletedVolumes, func(v report.DeletedVolume) bool { return v.Name == name }) {
 		return r.risky("an empty volume would take the name of one in the trash, which `ashlar trash restore --volume " + name + "` brings back")
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // changeTimeout bounds one change, which may wait for a lock.
@@ -38,7 +39,7 @@ type planner struct {
 	accessKeys     map[string]string   // the S3 keys by their access key
 	keyNames       map[string]bool     // the valid keys of all kinds
 	keyIDs         map[string]bool     // the client keys, including the revoked ones
-	disks          []ashlar.DiskStatus // with their new labels
+	disks          []report.DiskStatus // with their new labels
 	pools          map[string]*pool    // the new and changed pools
 	inodes         inodePlan
 	exports        exportPlan
@@ -194,7 +195,7 @@ func (r *review) need(kind, name string, exists bool) error {
 }
 
 func (r *review) needPool(name string) error {
-	return r.need("pool", name, slices.ContainsFunc(r.live.status.Pools, func(p ashlar.PoolStatus) bool { return p.Name == name }))
+	return r.need("pool", name, slices.ContainsFunc(r.live.status.Pools, func(p report.PoolStatus) bool { return p.Name == name }))
 }
 
 func (r *review) needVolume(name string) error {

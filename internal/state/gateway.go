@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // GatewayLocks starts the names of the locks gateway/NAME. A gateway serves iSCSI only while it holds its lock.
@@ -43,7 +44,7 @@ func taken(ports map[string]uint16, port uint16) bool {
 }
 
 // ListTargetSessions lists the iSCSI sessions of the gateway to which ask sends its requests.
-func ListTargetSessions(ask func(m, reply wire.Message) error) (out []ashlar.TargetSession, err error) {
+func ListTargetSessions(ask func(m, reply wire.Message) error) (out []report.TargetSession, err error) {
 	for m := (&wire.ListTargetSessions{}); ; {
 		var r wire.TargetSessions
 		if err := ask(m, &r); err != nil {

@@ -1,6 +1,9 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
+)
 
 // Messages that store and manage metadata backups, since 0.7.0.
 // docs/internals/protocol/backup.md describes their use.
@@ -189,7 +192,7 @@ func (*ListMetadataBackups) Fields(*Codec) {}
 // MetadataBackups lists the backups of a cluster.
 type MetadataBackups struct {
 	Cluster ashlar.ClusterID
-	JSON    []byte // a list of ashlar.MetadataBackup, newest first
+	JSON    []byte // a list of report.MetadataBackup, newest first
 	// Addr and Disk name the data disk with the most free space. Addr is "" if no disk responds.
 	Addr string
 	Disk UUID
@@ -228,7 +231,7 @@ func (m *SetMetadataBackup) Fields(c *Codec) {
 }
 
 // TakeMetadataBackup asks the leader for a backup. The caller repeats the request with the same
-// Nonce until the backup is done. Answer: JobState, whose result is an ashlar.MetadataBackup.
+// Nonce until the backup is done. Answer: JobState, whose result is an report.MetadataBackup.
 type TakeMetadataBackup struct{ Nonce uint64 }
 
 // Kind implements Message.
@@ -238,7 +241,7 @@ func (*TakeMetadataBackup) Kind() Kind { return kindTakeMetadataBackup }
 func (m *TakeMetadataBackup) Fields(c *Codec) { U64(c, &m.Nonce) }
 
 // RestoreMetadata asks a master without metadata to restore a backup. The caller repeats the request
-// until the restore is done. Answer: JobState, whose result is an ashlar.MetadataRestore.
+// until the restore is done. Answer: JobState, whose result is an report.MetadataRestore.
 type RestoreMetadata struct {
 	Nonce  uint64
 	Backup string // ID; "" for the newest intact backup
@@ -293,8 +296,8 @@ func (m *ListChangedFiles) Fields(c *Codec) { U64(c, &m.From) }
 
 // ChangedFiles is a page of the files that a restore found changed. The last page has none.
 type ChangedFiles struct {
-	Restore []byte // an ashlar.MetadataRestore as JSON
-	Files   []ashlar.ChangedFile
+	Restore []byte // an report.MetadataRestore as JSON
+	Files   []report.ChangedFile
 }
 
 // Kind implements Message.
@@ -310,7 +313,7 @@ func (m *ChangedFiles) Fields(c *Codec) {
 const ChangedNameMax = 2 * ashlar.PathMax
 
 // CodeChangedFile codes a ChangedFile.
-func CodeChangedFile(c *Codec, f *ashlar.ChangedFile) {
+func CodeChangedFile(c *Codec, f *report.ChangedFile) {
 	Text(c, &f.Name, ChangedNameMax)
 	U64(c, &f.Inode)
 	List(c, &f.Changes, LabelsMax, func(c *Codec, s *string) { Text(c, s, labelTextMax) })

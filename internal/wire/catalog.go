@@ -1,6 +1,9 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
+)
 
 const kindReportCatalogs Kind = 499
 
@@ -9,7 +12,7 @@ var _ = register[ReportCatalogs]()
 // DiskCatalog is the work that is left of the rebuild of a disk's catalog.
 type DiskCatalog struct {
 	UUID UUID
-	ashlar.CatalogRebuild
+	report.CatalogRebuild
 }
 
 // ReportCatalogs tells the leader which disks of a chunkserver are rebuilding their catalogs, whenever

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // These messages report damage that the chunkservers cannot repair. They exist since 0.12.0. Each
@@ -132,8 +133,8 @@ func (m *ListDamaged) Fields(c *Codec) { U64(c, &m.After) }
 
 // DamagedFiles is a page of files. It is empty after the last file.
 type DamagedFiles struct {
-	Files      []ashlar.DamagedFile
-	Incomplete bool // as in ashlar.Damage
+	Files      []report.DamagedFile
+	Incomplete bool // as in report.Damage
 }
 
 // Kind implements Message.
@@ -141,7 +142,7 @@ func (*DamagedFiles) Kind() Kind { return kindDamagedFiles }
 
 // Fields implements Message.
 func (m *DamagedFiles) Fields(c *Codec) {
-	List(c, &m.Files, DamagedFilesMax, func(c *Codec, f *ashlar.DamagedFile) {
+	List(c, &m.Files, DamagedFilesMax, func(c *Codec, f *report.DamagedFile) {
 		codeFileName(c, &f.FileName)
 		U64(c, &f.Inode)
 		U64(c, &f.Unreadable)

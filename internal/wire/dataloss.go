@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // These messages deal with placement groups that have lost every in-sync replica. They exist since
@@ -45,7 +46,7 @@ const (
 )
 
 // CodeLoss codes a loss, in messages and in the masters' store.
-func CodeLoss(c *Codec, l *ashlar.Loss) {
+func CodeLoss(c *Codec, l *report.Loss) {
 	U32(c, &l.ID)
 	var at int64
 	if !l.Time.IsZero() {
@@ -57,7 +58,7 @@ func CodeLoss(c *Codec, l *ashlar.Loss) {
 	Bool(c, &l.Accepted)
 	Bool(c, &l.Restored)
 	U32s(c, &l.Disks, lossDisksMax)
-	List(c, &l.Groups, lossGroupsMax, func(c *Codec, g *ashlar.LostGroup) {
+	List(c, &l.Groups, lossGroupsMax, func(c *Codec, g *report.LostGroup) {
 		U32(c, &g.ID)
 		U64(c, &g.Epoch)
 		U32(c, &g.Older)
@@ -68,7 +69,7 @@ func CodeLoss(c *Codec, l *ashlar.Loss) {
 	U64(c, &l.Files)
 }
 
-func codeFileName(c *Codec, f *ashlar.FileName) {
+func codeFileName(c *Codec, f *report.FileName) {
 	Text(c, &f.Type, ashlar.NameMax)
 	Text(c, (*string)(&f.Path), fileNameMax)
 	Text(c, &f.Image, fileNameMax)
@@ -77,7 +78,7 @@ func codeFileName(c *Codec, f *ashlar.FileName) {
 }
 
 // CodeAffectedFile codes a file, in messages and in the masters' store.
-func CodeAffectedFile(c *Codec, f *ashlar.AffectedFile) {
+func CodeAffectedFile(c *Codec, f *report.AffectedFile) {
 	codeFileName(c, &f.FileName)
 	U64(c, &f.Inode)
 	U64(c, &f.Size)
@@ -89,7 +90,7 @@ func CodeAffectedFile(c *Codec, f *ashlar.AffectedFile) {
 // PlanLoss asks what the loss of some disks means. It changes nothing. Answer: LossReply.
 type PlanLoss struct {
 	Disks    []ashlar.DiskID
-	Restored bool // as in ashlar.Loss
+	Restored bool // as in report.Loss
 }
 
 // Kind implements Message.
@@ -102,7 +103,7 @@ func (m *PlanLoss) Fields(c *Codec) {
 }
 
 // BeginLoss records a plan, or finds the unfinished record of the same plan. Answer: LossReply.
-type BeginLoss struct{ Plan ashlar.Loss }
+type BeginLoss struct{ Plan report.Loss }
 
 // Kind implements Message.
 func (*BeginLoss) Kind() Kind { return kindBeginLoss }
@@ -136,7 +137,7 @@ func (*NextLoss) Kind() Kind { return kindNextLoss }
 func (m *NextLoss) Fields(c *Codec) { U32(c, &m.After) }
 
 // LossReply carries a loss. The ID is 0 for a plan, and if there is no such record.
-type LossReply struct{ Loss ashlar.Loss }
+type LossReply struct{ Loss report.Loss }
 
 // Kind implements Message.
 func (*LossReply) Kind() Kind { return kindLossReply }
@@ -164,7 +165,7 @@ func (m *ListAffected) Fields(c *Codec) {
 
 // AffectedPage is a page of files. A page before the last may be empty.
 type AffectedPage struct {
-	Files   []ashlar.AffectedFile
+	Files   []report.AffectedFile
 	Scanned uint64 // inodes or records that were read for this page
 	Next    []byte // empty on the last page
 }

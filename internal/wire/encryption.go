@@ -37,7 +37,7 @@ func (*GetEncryption) Fields(*Codec) {}
 
 // EncryptionReport describes the storage of one node.
 type EncryptionReport struct {
-	Locations []byte // a list of ashlar.StorageLocation as JSON
+	Locations []byte // a list of report.StorageLocation as JSON
 	Settings  []byte // the node's copy of the EncryptionSettings as JSON
 }
 

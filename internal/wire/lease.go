@@ -36,7 +36,7 @@ const (
 // there, of which the leader may not know yet.
 type HeldLease struct {
 	Inode ashlar.Inode
-	Mode  ashlar.LeaseMode
+	Mode  LeaseMode
 	Open  bool
 }
 
@@ -46,9 +46,9 @@ func heldLease(c *Codec, h *HeldLease) {
 	Bool(c, &h.Open)
 }
 
-func leaseMode(c *Codec, m *ashlar.LeaseMode) {
+func leaseMode(c *Codec, m *LeaseMode) {
 	U8(c, m)
-	if c.reading && *m > ashlar.LeaseExclusive {
+	if c.reading && *m > LeaseExclusive {
 		c.Fail("unknown lease mode %d", uint8(*m))
 	}
 }
@@ -58,7 +58,7 @@ func leaseMode(c *Codec, m *ashlar.LeaseMode) {
 type Recall struct {
 	Number uint64
 	Inode  ashlar.Inode
-	Keep   ashlar.LeaseMode
+	Keep   LeaseMode
 }
 
 // WatchLeases waits for recalls of a session's leases beyond number After, for
@@ -150,7 +150,7 @@ func (m *ReturnLeases) Fields(c *Codec) { List(c, &m.Leases, ReturnsMax, heldLea
 // of the file is under way, the answer comes with less. Answer: Entry.
 type AcquireLease struct {
 	Inode ashlar.Inode
-	Mode  ashlar.LeaseMode
+	Mode  LeaseMode
 }
 
 // Kind implements Message.

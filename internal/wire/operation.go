@@ -253,7 +253,7 @@ type Entry struct {
 	Hint string
 	// Lease is what the session holds of the inode from now on, at least; none
 	// also while it is being recalled.
-	Lease ashlar.LeaseMode
+	Lease LeaseMode
 	// Also is the attributes of the other inodes that were changed, or of the
 	// directory that a Lookup was made in.
 	Also []Leased
@@ -265,7 +265,7 @@ type Entry struct {
 // Leased is the attributes of an inode, and a lease as in Entry.
 type Leased struct {
 	Attr  ashlar.Attr
-	Lease ashlar.LeaseMode
+	Lease LeaseMode
 }
 
 // alsoMax is the most inodes changed by one operation beside the one that it

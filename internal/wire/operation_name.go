@@ -297,7 +297,7 @@ type DirEntry struct {
 	Cookie uint64
 	Attr   ashlar.Attr
 	Object Object
-	Lease  ashlar.LeaseMode
+	Lease  LeaseMode
 	// Unsettled is that of Entry.
 	Unsettled bool
 }

@@ -1,34 +1,37 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
+)
 
 // These parts of messages are also results of the public packages. The root package defines them,
 // so that other modules can name them and read their documentation.
 //
 //revive:disable:exported
 type (
-	Status       = ashlar.Status
-	Risk         = ashlar.Risk
-	MasterStatus = ashlar.MasterStatus
-	NodeStatus   = ashlar.NodeStatus
-	DiskStatus   = ashlar.DiskStatus
-	PoolStatus   = ashlar.PoolStatus
-	Repair       = ashlar.Repair
-	GroupStatus  = ashlar.GroupStatus
-	MemberStatus = ashlar.MemberStatus
-	VolumeStatus = ashlar.VolumeStatus
-	ImagesStatus = ashlar.ImagesStatus
-	SessionState = ashlar.SessionState
+	Status       = report.Status
+	Risk         = report.Risk
+	MasterStatus = report.MasterStatus
+	NodeStatus   = report.NodeStatus
+	DiskStatus   = report.DiskStatus
+	PoolStatus   = report.PoolStatus
+	Repair       = report.Repair
+	GroupStatus  = report.GroupStatus
+	MemberStatus = report.MemberStatus
+	VolumeStatus = report.VolumeStatus
+	ImagesStatus = report.ImagesStatus
+	SessionState = report.SessionState
 
-	Explanation = ashlar.Explanation
-	GroupWhy    = ashlar.GroupWhy
-	MoveWhy     = ashlar.MoveWhy
-	LossWhy     = ashlar.LossWhy
+	Explanation = report.Explanation
+	GroupWhy    = report.GroupWhy
+	MoveWhy     = report.MoveWhy
+	LossWhy     = report.LossWhy
 
-	TargetSession    = ashlar.TargetSession
-	TargetConnection = ashlar.TargetConnection
-	ConnectionUse    = ashlar.ConnectionUse
-	UnitUse          = ashlar.UnitUse
+	TargetSession    = report.TargetSession
+	TargetConnection = report.TargetConnection
+	ConnectionUse    = report.ConnectionUse
+	UnitUse          = report.UnitUse
 
 	Lock       = ashlar.FileLock
 	LockClass  = ashlar.LockClass

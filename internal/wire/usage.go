@@ -25,7 +25,7 @@ const MeasuredLayersMax = 1 << 16
 
 // GetUsage asks the leader for a report of the used space. Answer: UsageReply.
 type GetUsage struct {
-	By           string // an ashlar.UsageView
+	By           string // an report.UsageView
 	Volume, Path string
 	Limit        uint32
 	// Refresh asks for a measurement that begins after this request.
@@ -66,7 +66,7 @@ func (m *GetPoolUsage) Fields(c *Codec) {
 type UsageReply struct {
 	// Await is the number of the measurement that a Refresh still waits for, or 0.
 	Await uint64
-	JSON  []byte // an ashlar.Usage
+	JSON  []byte // an report.Usage
 }
 
 // Kind implements Message.

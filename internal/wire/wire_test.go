@@ -6,8 +6,6 @@ import (
 	"reflect"
 	"testing"
 	"time"
-
-	"github.com/ashlarfs/ashlar"
 )
 
 // fill sets every settable field of v to something that is not its zero.
@@ -54,7 +52,7 @@ func fill(v reflect.Value, n *uint64, depth int) {
 		v.SetInt(int64(*n))
 	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		v.SetUint(*n % 251)
-		if v.Type() == reflect.TypeFor[ashlar.LeaseMode]() {
+		if v.Type() == reflect.TypeFor[LeaseMode]() {
 			v.SetUint(*n % 3)
 		}
 	case reflect.Interface:

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Cluster is a cluster of real processes. Each node has a directory in Dir, named n1, n2 and so on.
@@ -75,7 +75,7 @@ func (c *Cluster) Run(ctx context.Context, args ...string) (string, error) {
 }
 
 // Status returns the output of `ashlar status`, whether or not the cluster is healthy.
-func (c *Cluster) Status(ctx context.Context) (status ashlar.Status, err error) {
+func (c *Cluster) Status(ctx context.Context) (status report.Status, err error) {
 	out, err := c.Run(ctx, "status", "-json")
 	if out == "" && err != nil {
 		return status, err

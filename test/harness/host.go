@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/node/faults"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // FaultsFile is the name of the file in a host's directory that holds fault injection rules. A
@@ -154,7 +155,7 @@ func (c *Cluster) StartNodes(ctx context.Context) error {
 
 // CheckRecovered returns an error unless the status shows every host as a live master and a live
 // chunkserver, and every replica as in sync.
-func (c *Cluster) CheckRecovered(s *ashlar.Status) error {
+func (c *Cluster) CheckRecovered(s *report.Status) error {
 	chunkservers, masters := 0, 0
 	for _, n := range s.Nodes {
 		if n.Alive {

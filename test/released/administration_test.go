@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -23,7 +23,7 @@ func addedDiskStillWorks(t *testing.T, c *Cluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.ContainsFunc(s.Disks, func(d ashlar.DiskStatus) bool {
+	if !slices.ContainsFunc(s.Disks, func(d report.DiskStatus) bool {
 		return d.Path == filepath.Join(c.Dir, addedDisk) && d.State == "ok" && d.Chunks > 0
 	}) {
 		t.Errorf("the added disk is out of service or empty: %+v", s.Disks)

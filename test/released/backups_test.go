@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // backupsStillWork checks the metadata backups and scrub records of a cluster that was stored with them.
@@ -17,7 +17,7 @@ func backupsStillWork(t *testing.T, c *Cluster, files []string) {
 		}
 	}
 	out, err := c.Run(t.Context(), "status", "-json")
-	var s ashlar.Status
+	var s report.Status
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &s)
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -24,7 +24,7 @@ func mustRun(t *testing.T, c *Cluster, command string) string {
 func flushTier(t *testing.T, c *Cluster, pool string, atLeast uint64) {
 	t.Helper()
 	mustRun(t, c, "tier flush "+pool+" --wait --timeout "+harness.HangTimeout.String())
-	var tier ashlar.TierStatus
+	var tier report.TierStatus
 	if err := json.Unmarshal([]byte(mustRun(t, c, "tier status -json "+pool)), &tier); err != nil || tier.ColdBytes < atLeast {
 		t.Fatalf("the tier has the status %+v: %v", tier, err)
 	}

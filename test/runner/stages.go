@@ -147,7 +147,7 @@ var fullStages = []stage{
 		name: "packages", subject: "the deb and rpm packages, the container image and go install on empty machines", budget: 12 * time.Minute,
 		program: "scripts/packages.sh", setup: []string{"scripts/deps.sh packages", "make dist"},
 	},
-	raceStage("client", ". ./admin/... ./client/... ./internal/volume/..."),
+	raceStage("client", ". ./report ./admin/... ./client/... ./internal/volume/..."),
 	raceStage("chunkserver", "./internal/chunkserver/..."),
 	raceStage("master", "./internal/master/..."),
 	raceStage("gateway", "./internal/gateway/..."),

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
@@ -78,7 +79,7 @@ func (r *run) restoreBackup() error {
 	if err != nil {
 		return err
 	}
-	exact := st.MetadataBackup.Archive.State != ashlar.ArchiveOff && !r.c.conf.has(withoutArchive)
+	exact := st.MetadataBackup.Archive.State != report.ArchiveOff && !r.c.conf.has(withoutArchive)
 	if err := check.loseMasters(func() error { return r.restoreMasters(r.c.masters(), make([]*vfs.Mem, r.c.conf.Masters)) }); err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (r *run) giveUpShardDisks(before []wire.DiskStatus) error {
 			r.reappeared = append(r.reappeared, id)
 		}
 	}
-	if !slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Sets.Unavailable+t.Sets.Degraded+t.Sets.Rebuilding > 0 }) {
+	if !slices.ContainsFunc(st.Tiers, func(t report.TierStatus) bool { return t.Sets.Unavailable+t.Sets.Degraded+t.Sets.Rebuilding > 0 }) {
 		return nil
 	}
 	return r.removeDisksAgain(r.reappeared)
@@ -149,12 +150,12 @@ func (r *run) loseArchives() (err error) {
 // archive continues. The newest backup always qualifies.
 func (r *run) restoreAny(exact bool) error {
 	var list wire.MetadataBackups
-	var backups []ashlar.MetadataBackup
+	var backups []report.MetadataBackup
 	err := eventually(readTimeout, func() error { return r.ask(r.c.masters()[0], &wire.ListMetadataBackups{}, &list) })
 	if err = errors.Join(err, json.Unmarshal(list.JSON, &backups)); err != nil || len(backups) == 0 {
 		return errors.Join(errors.New("no backup is listed"), err)
 	}
-	backups = slices.DeleteFunc(backups, func(b ashlar.MetadataBackup) bool { return b.History == 0 })
+	backups = slices.DeleteFunc(backups, func(b report.MetadataBackup) bool { return b.History == 0 })
 	// Without the archive, only the newest backup knows of a disk that was given up.
 	n := 1
 	for n < len(backups) && backups[n].History == backups[0].History && !backups[n].ArchiveGap && (exact || !r.c.conf.has(withLoss)) {
@@ -202,7 +203,7 @@ func (r *run) checkInferred(before map[*item][][]byte) error {
 			break
 		}
 		for _, f := range page.Files {
-			if emptied[ashlar.Inode(f.Inode)] = slices.Contains(f.Changes, ashlar.ChangeDeleted); slices.Contains(f.Changes, ashlar.ChangeRecovered) {
+			if emptied[ashlar.Inode(f.Inode)] = slices.Contains(f.Changes, report.ChangeDeleted); slices.Contains(f.Changes, report.ChangeRecovered) {
 				recovered = append(recovered, ashlar.Inode(f.Inode))
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // withLoss ends a run with the loss of the last up-to-date replicas of a second pool. For the
@@ -176,7 +177,7 @@ func (r *run) disksOfFragileFile() (disks []wire.DiskStatus, err error) {
 
 // acceptLoss does what "ashlar lost accept --use-older" does for a disk. The leader is
 // restarted once on the way.
-func (r *run) acceptLoss(disk ashlar.DiskID) (loss *ashlar.Loss, err error) {
+func (r *run) acceptLoss(disk ashlar.DiskID) (loss *report.Loss, err error) {
 	restart := true
 	progress := func(_, _ uint64) {
 		if l := r.c.Leader(); restart && l != nil {
@@ -202,11 +203,11 @@ func (r *run) acceptLoss(disk ashlar.DiskID) (loss *ashlar.Loss, err error) {
 }
 
 // checkFragile reads, restores and deletes every file. loss is nil if no group was lost.
-func (r *run) checkFragile(loss *ashlar.Loss, contents map[string][]byte) error {
-	listed := map[string]ashlar.AffectedFile{}
+func (r *run) checkFragile(loss *report.Loss, contents map[string][]byte) error {
+	listed := map[string]report.AffectedFile{}
 	if loss != nil {
 		err := r.withAdministrator(func(ctx context.Context, c *sdk.Client) error {
-			return c.Admin().LostFiles(ctx, loss, func(f ashlar.AffectedFile) bool {
+			return c.Admin().LostFiles(ctx, loss, func(f report.AffectedFile) bool {
 				listed[string(f.Path)] = f
 				return true
 			}, nil)
@@ -216,7 +217,7 @@ func (r *run) checkFragile(loss *ashlar.Loss, contents map[string][]byte) error 
 		}
 		r.c.trace.add("loss of %d groups, %d with an older replica, and %d files", len(loss.Groups), loss.OlderReplicas(), loss.Files)
 	}
-	partial := loss != nil && slices.ContainsFunc(loss.Groups, func(g ashlar.LostGroup) bool { return g.Partial })
+	partial := loss != nil && slices.ContainsFunc(loss.Groups, func(g report.LostGroup) bool { return g.Partial })
 	check := func(v *sdk.Volume, name string, want []byte) error {
 		got, err := v.ReadFile(name)
 		f := listed[fragile+":/"+name]

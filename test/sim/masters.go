@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
@@ -188,7 +188,7 @@ func (r *run) emptyMostMasters(f Fault) error {
 		}
 		defer disconnect(k)
 		volumes, err := k.Admin().Volumes(ctx)
-		if err == nil && !slices.ContainsFunc(volumes, func(v ashlar.VolumeStatus) bool { return v.Name == volumeName }) {
+		if err == nil && !slices.ContainsFunc(volumes, func(v report.VolumeStatus) bool { return v.Name == volumeName }) {
 			return errors.New("empty masters have founded a new cluster")
 		}
 		return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/sim/survival"
 )
@@ -72,7 +73,7 @@ func (c *Cluster) noteGroups(groups []ashlar.Group) (err error) {
 func (c *Cluster) noteRedundancy(st *wire.Status) {
 	recent := func(d *Disk) bool { return time.Since(d.failedAt) < noticeTime }
 	unsettled := func(m *Machine) bool { return m.proc == nil || slices.ContainsFunc(m.disks, recent) }
-	rebuilding := func(d wire.DiskStatus) bool { return d.CatalogRebuild != ashlar.CatalogRebuild{} }
+	rebuilding := func(d wire.DiskStatus) bool { return d.CatalogRebuild != report.CatalogRebuild{} }
 	if !slices.ContainsFunc(c.machines, unsettled) && !slices.ContainsFunc(st.Disks, rebuilding) {
 		c.survival.Resynchronized()
 	}

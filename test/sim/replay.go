@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
@@ -237,7 +238,7 @@ func describeTree(all map[string]string, prefix string, v *sdk.Volume) error {
 // verify checks that the restore was exact.
 func (c *replayCheck) verify() error {
 	var page wire.ChangedFiles
-	var report ashlar.MetadataRestore
+	var report report.MetadataRestore
 	if err := errors.Join(c.r.askLeader(&wire.ListChangedFiles{}, &page), json.Unmarshal(page.Restore, &report)); err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -84,7 +85,7 @@ func (r *run) fillTier(st *wire.Status, code wire.Code) error {
 		return fmt.Errorf("fill the tier: %w", err)
 	}
 	return r.awaitStatus(setupLimit, time.Second, func(st *wire.Status) error {
-		if slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Partial || t.HotBytes > 0 || t.ColdBytes == 0 }) {
+		if slices.ContainsFunc(st.Tiers, func(t report.TierStatus) bool { return t.Partial || t.HotBytes > 0 || t.ColdBytes == 0 }) {
 			return fmt.Errorf("the data is not encoded: %+v", st.Tiers)
 		}
 		return isRedundant(st)

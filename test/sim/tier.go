@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // The pools have cold tiers that encode every chunk after one second. During the faults, the administrator flushes,
@@ -108,7 +109,7 @@ func (r *run) addDiskForShards(m *Machine) error {
 	}
 	time.Sleep(operatorDelay)
 	st, err := r.status()
-	if err != nil || !slices.ContainsFunc(st.Problems, func(p ashlar.Risk) bool {
+	if err != nil || !slices.ContainsFunc(st.Problems, func(p report.Risk) bool {
 		return p.Kind == wire.RiskShardsMisplaced && strings.Contains(p.Next, "disk add")
 	}) {
 		return err
@@ -159,7 +160,7 @@ func (r *run) checkShards() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	backlog := func(t ashlar.TierStatus) bool { return t.BacklogBytes > 0 && t.Sets.Open > 0 }
+	backlog := func(t report.TierStatus) bool { return t.BacklogBytes > 0 && t.Sets.Open > 0 }
 	if slices.ContainsFunc(st.Tiers, backlog) && !exLastCopyDestroyed.applies(r.c.survival.AnyDestroyed()) {
 		return 0, fmt.Errorf("the encoding does not end: %+v", st.Tiers)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // The volume of all workloads has a trash with a short retention and few entries, so their deleted files
@@ -99,7 +100,7 @@ func (r *run) endTrash() error {
 			return err
 		}
 		for _, v := range st.Volumes {
-			if v.Name == volumeName && v.Trash != (ashlar.TrashStatus{}) {
+			if v.Name == volumeName && v.Trash != (report.TrashStatus{}) {
 				err = errors.Join(err, fmt.Errorf("the trash is off, but is not empty: %+v", v.Trash))
 			}
 		}

@@ -13,7 +13,7 @@ import (
 // A program outside the module can neither import an internal package nor read its documentation.
 func TestPublicPackagesNameNothingInternal(t *testing.T) {
 	for _, f := range files(t) {
-		if f.test() || !within(f.pkg(), "client", "admin") {
+		if f.test() || !within(f.pkg(), "client", "admin", "report") {
 			continue
 		}
 		for _, name := range internalNames(f.ast) {

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Node checks the directories of one node's machine.
@@ -60,7 +61,7 @@ type location struct {
 	modified time.Time
 }
 
-func locate(dir, data string, disks []ashlar.DiskStatus) location {
+func locate(dir, data string, disks []report.DiskStatus) location {
 	resolved, err := filepath.EvalSymlinks(dir)
 	if errors.Is(err, os.ErrNotExist) && filepath.Dir(dir) != dir {
 		return locate(filepath.Dir(dir), data, disks)
@@ -95,7 +96,7 @@ func nodeDirectory(dir, data string) string {
 
 // dataDrive describes the disk whose file system has dir, or returns "". A file system that also has the node's
 // data directory is not dedicated to a disk, and so does not count.
-func dataDrive(dir, data string, disks []ashlar.DiskStatus) string {
+func dataDrive(dir, data string, disks []report.DiskStatus) string {
 	space := func(name string) string {
 		m, _ := drive.MountOf(name)
 		return m.Space()
@@ -111,7 +112,7 @@ func dataDrive(dir, data string, disks []ashlar.DiskStatus) string {
 }
 
 // diskPaths includes the disks of all nodes, because a machine can run several.
-func diskPaths(disks []ashlar.DiskStatus) (paths []string) {
+func diskPaths(disks []report.DiskStatus) (paths []string) {
 	for _, d := range disks {
 		paths = append(paths, d.Path)
 	}
@@ -137,7 +138,7 @@ func hasMagic(name, magic string) bool {
 
 // findVolume describes the volume that has a directory, or returns "". No name of a mount or server identifies
 // a cluster. But FUSE, NFS and SMB all show a directory's inode number, and its time tells it from one of another file system.
-func (n Node) findVolume(ctx context.Context, at location, volumes []ashlar.VolumeStatus) (within string, err error) {
+func (n Node) findVolume(ctx context.Context, at location, volumes []report.VolumeStatus) (within string, err error) {
 	err = plumbing.Wire(n.Conn).WithSession(ctx, func(s *masterconn.Conn) error {
 		for _, v := range volumes {
 			ino := ashlar.Inode(at.inode)

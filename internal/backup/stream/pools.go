@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // IncludePools sets [Header.Pools] to the present assignments, because a snapshot has none. Call it before Header.
@@ -119,8 +120,8 @@ func (p *poolAssigner) replicaWarnings(ctx context.Context, c *client.Client, v 
 	if err = cmp.Or(poolErr, err); err != nil {
 		return []string{"cannot check the replicas of the restored files: " + ashlar.Escaped(err.Error())}
 	}
-	byReplicas := func(a, b ashlar.PoolStatus) int { return cmp.Compare(a.Replicas, b.Replicas) }
-	used := slices.DeleteFunc(slices.Clone(st.Pools), func(x ashlar.PoolStatus) bool { return x.Name != target.Pool && !p.assigned[x.Name] })
+	byReplicas := func(a, b report.PoolStatus) int { return cmp.Compare(a.Replicas, b.Replicas) }
+	used := slices.DeleteFunc(slices.Clone(st.Pools), func(x report.PoolStatus) bool { return x.Name != target.Pool && !p.assigned[x.Name] })
 	if len(used) == 0 {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // A rebuild reads a suspect chunk, and the node restarts before the recovery syncs it. I-15
@@ -263,7 +264,7 @@ func TestAZeroedRecordIsNoHoleIfACrashFollowsAFailedSurvey(t *testing.T) {
 
 func (x *cataloged) wantRebuildEnded() {
 	x.t.Helper()
-	if left := x.d.CatalogRebuild(); left != (ashlar.CatalogRebuild{}) {
+	if left := x.d.CatalogRebuild(); left != (report.CatalogRebuild{}) {
 		x.t.Errorf("the rebuild has not ended: %+v", left)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // modelDisk is a disk with one group, and what its catalog must say.
@@ -475,7 +476,7 @@ func TestAnInterruptedRebuildContinues(t *testing.T) {
 	m.open()
 	halfway <- struct{}{}
 	<-halfway
-	if left := m.d.CatalogRebuild(); left != (ashlar.CatalogRebuild{Chunks: 51}) {
+	if left := m.d.CatalogRebuild(); left != (report.CatalogRebuild{Chunks: 51}) {
 		t.Errorf("halfway, this is left: %+v", left)
 	}
 	must(t, m.d.Close())
@@ -557,7 +558,7 @@ func TestARebuildOnAFullDiskTriesOneCheckpointPerTick(t *testing.T) {
 		m.open() // makes the first attempt
 		m.keys(scanPage)
 		synctest.Wait()
-		if left := m.d.CatalogRebuild(); attempts.Load() > 3 || left != (ashlar.CatalogRebuild{}) { // the listing can race with the background
+		if left := m.d.CatalogRebuild(); attempts.Load() > 3 || left != (report.CatalogRebuild{}) { // the listing can race with the background
 			t.Errorf("%d attempts to write the log, and %+v is left", attempts.Load(), left)
 		}
 		m.hook.Store(nil)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // A catalog is rebuilt from the chunk files while the disk serves. First every directory is listed,
@@ -235,7 +236,7 @@ func (v *catalog) removeMarkers() error {
 // rebuildStep does a bounded part of a rebuild, and reports whether there was any to do. at is the
 // position of the second part.
 func (v *catalog) rebuildStep(at *Key) (worked bool, err error) {
-	if err := v.removeMarkers(); err != nil || v.progress() == (ashlar.CatalogRebuild{}) {
+	if err := v.removeMarkers(); err != nil || v.progress() == (report.CatalogRebuild{}) {
 		return false, err
 	}
 	groups := v.groupIDs()
@@ -303,10 +304,10 @@ func (v *catalog) read(g ashlar.PGID, name wire.ChunkKey) error {
 	return nil
 }
 
-func (v *catalog) progress() ashlar.CatalogRebuild {
+func (v *catalog) progress() report.CatalogRebuild {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	p := ashlar.CatalogRebuild{Chunks: v.total.unread}
+	p := report.CatalogRebuild{Chunks: v.total.unread}
 	for _, g := range v.groups {
 		for _, word := range g.unlisted {
 			p.Directories += uint64(bits.OnesCount64(word))
@@ -316,7 +317,7 @@ func (v *catalog) progress() ashlar.CatalogRebuild {
 }
 
 // CatalogRebuild returns what is left of a rebuild of the catalog, or zero. It does not read the disk.
-func (d *Disk) CatalogRebuild() ashlar.CatalogRebuild { return d.catalog.progress() }
+func (d *Disk) CatalogRebuild() report.CatalogRebuild { return d.catalog.progress() }
 
 // InventoryRebuilt reports whether a group's list of chunks was made from its files, after an upgrade
 // or a loss of the catalog. Then a file may be missing unnoticed.

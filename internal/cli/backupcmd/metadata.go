@@ -23,6 +23,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/tools/metadatafile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewMetadata returns `ashlar metadata`.
@@ -59,12 +60,12 @@ if it did, the settings of automatic backups, and the state of the log archive.
 		Example: "  ashlar metadata status\n  ashlar metadata status -json",
 		Args:    command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *ashlar.Status) error { return printMetadataStatus(inv, st) })
+			return inv.WithStatus(c.Context(), func(st *report.Status) error { return printMetadataStatus(inv, st) })
 		},
 	}
 }
 
-func printMetadataStatus(inv *command.Invocation, st *ashlar.Status) error {
+func printMetadataStatus(inv *command.Invocation, st *report.Status) error {
 	s := st.MetadataBackup
 	if s == nil {
 		return command.MissingStatus(st, "the status of metadata backups")
@@ -91,9 +92,9 @@ func printMetadataStatus(inv *command.Invocation, st *ashlar.Status) error {
 	}
 	switch a := s.Archive; {
 	case a == nil:
-	case a.State == ashlar.ArchiveOff:
+	case a.State == report.ArchiveOff:
 		inv.Sayf("log archive: off; it starts with the next backup, unless an upgrade is unfinished")
-	case a.State == ashlar.ArchiveGap:
+	case a.State == report.ArchiveGap:
 		inv.Sayf("log archive: gap after entry %d: %s", a.Index, a.Error)
 	default:
 		inv.Sayf("log archive: %s, up to entry %d (%d behind), %s, complete copies: %d", a.State, a.Index, a.Lag, config.FormatSize(a.Bytes), len(a.Disks))
@@ -125,7 +126,7 @@ The command reads only the header of each file. To check all of a backup, run
 					return err
 				}
 				if inv.JSON {
-					return command.PrintJSON(inv.Out, append([]ashlar.MetadataBackup{}, all...))
+					return command.PrintJSON(inv.Out, append([]report.MetadataBackup{}, all...))
 				}
 				printCopies(inv, storedState, all...)
 				return nil
@@ -135,7 +136,7 @@ The command reads only the header of each file. To check all of a backup, run
 }
 
 // storedState describes a listed backup and the part of the log archive that follows it.
-func storedState(b *ashlar.MetadataBackup) string {
+func storedState(b *report.MetadataBackup) string {
 	switch {
 	case b.ArchiveGap:
 		return fmt.Sprintf("stored, log entries: %d before a gap", b.Archived)
@@ -146,7 +147,7 @@ func storedState(b *ashlar.MetadataBackup) string {
 }
 
 // printCopies prints a row for each copy. good returns the state of a copy without an error.
-func printCopies(inv *command.Invocation, good func(*ashlar.MetadataBackup) string, backups ...ashlar.MetadataBackup) {
+func printCopies(inv *command.Invocation, good func(*report.MetadataBackup) string, backups ...report.MetadataBackup) {
 	t := table.New("backup", "taken", "size", "copy", "state")
 	for _, b := range backups {
 		for _, at := range b.Copies {
@@ -160,11 +161,11 @@ func printCopies(inv *command.Invocation, good func(*ashlar.MetadataBackup) stri
 	inv.PrintTable(t)
 }
 
-func printVerified(inv *command.Invocation, b *ashlar.MetadataBackup) error {
+func printVerified(inv *command.Invocation, b *report.MetadataBackup) error {
 	if inv.JSON {
 		return command.PrintJSON(inv.Out, b)
 	}
-	printCopies(inv, func(*ashlar.MetadataBackup) string { return "verified" }, *b)
+	printCopies(inv, func(*report.MetadataBackup) string { return "verified" }, *b)
 	return nil
 }
 
@@ -181,7 +182,7 @@ backups that are kept, so it can replace the oldest one.
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return inv.Admin(func(a *admin.Conn) error {
-				var b *ashlar.MetadataBackup
+				var b *report.MetadataBackup
 				err := command.WithSteps(inv, func(p admin.StepProgress) (err error) {
 					b, err = a.BackUpMetadata(c.Context(), p)
 					return err
@@ -338,7 +339,7 @@ func verifyMetadataFile(ctx context.Context, inv *command.Invocation, file *os.F
 	if progress.Done(err); err != nil {
 		return cmderr.Hintf(fmt.Errorf("cannot verify %s: %w", file.Name(), err), "use another copy of the backup")
 	}
-	b.Copies = []ashlar.MetadataCopy{{Path: file.Name(), Bytes: uint64(st.Size())}}
+	b.Copies = []report.MetadataCopy{{Path: file.Name(), Bytes: uint64(st.Size())}}
 	inv.Sayf("cluster %s", b.Cluster)
 	return printVerified(inv, b)
 }
@@ -351,7 +352,7 @@ func verifyMetadataBackup(ctx context.Context, inv *command.Invocation, a *admin
 	if err == nil {
 		err = printVerified(inv, b)
 	}
-	if err == nil && slices.ContainsFunc(b.Copies, func(at ashlar.MetadataCopy) bool { return at.Error != "" }) {
+	if err == nil && slices.ContainsFunc(b.Copies, func(at report.MetadataCopy) bool { return at.Error != "" }) {
 		return cmderr.Hintf(command.Failf(ashlar.Corrupt, "the metadata backup %s has an unusable copy", b.ID), "check that disk, and run `ashlar metadata backup`")
 	}
 	return err
@@ -413,8 +414,8 @@ func runMetadataFetch(ctx context.Context, inv *command.Invocation, a *admin.Con
 	if err := imagecmd.RenameNoReplace(file.Name(), out); err != nil {
 		return fmt.Errorf("cannot save the metadata backup as %s: %w", out, err)
 	}
-	b.Copies = slices.DeleteFunc(b.Copies, func(at ashlar.MetadataCopy) bool { return at.Error == "" })
-	b.Copies = append(b.Copies, ashlar.MetadataCopy{Path: out, Bytes: uint64(st.Size())})
+	b.Copies = slices.DeleteFunc(b.Copies, func(at report.MetadataCopy) bool { return at.Error == "" })
+	b.Copies = append(b.Copies, report.MetadataCopy{Path: out, Bytes: uint64(st.Size())})
 	if len(keys) > 0 {
 		inv.Sayf("the file is encrypted to the recovery key")
 	}

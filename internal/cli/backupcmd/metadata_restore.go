@@ -17,11 +17,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // changeKinds are the kinds of change in the order in which they are printed.
 var changeKinds = []string{
-	ashlar.ChangeWritten, ashlar.ChangeTruncated, ashlar.ChangeDeleted, ashlar.ChangeSnapshotted, ashlar.ChangeRecovered, ashlar.ChangeIncomplete,
+	report.ChangeWritten, report.ChangeTruncated, report.ChangeDeleted, report.ChangeSnapshotted, report.ChangeRecovered, report.ChangeIncomplete,
 }
 
 func newMetadataRestoreCmd(inv *command.Invocation) *cobra.Command {
@@ -73,7 +74,7 @@ func runMetadataRestore(ctx context.Context, inv *command.Invocation, o admin.Re
 			return err
 		}
 	}
-	var r *ashlar.MetadataRestore
+	var r *report.MetadataRestore
 	err = inv.Admin(func(conn *admin.Conn) error {
 		return command.WithSteps(inv, func(p admin.StepProgress) (err error) {
 			o.Progress = p
@@ -107,7 +108,7 @@ func runMetadataRestore(ctx context.Context, inv *command.Invocation, o admin.Re
 }
 
 // printRestore prints the report of a restore, or of its check.
-func printRestore(inv *command.Invocation, r *ashlar.MetadataRestore) {
+func printRestore(inv *command.Invocation, r *report.MetadataRestore) {
 	for _, at := range r.Damaged {
 		inv.Sayf("skipped the unusable copy %s: %s", at.String(), at.Error)
 	}
@@ -182,7 +183,7 @@ func runMetadataChanges(ctx context.Context, inv *command.Invocation, a *admin.C
 	const row = "%-29s %10s %10s  %s\n"
 	out := bufio.NewWriter(inv.Out)
 	lines, first := json.NewEncoder(out), true
-	r, err := a.ChangedFiles(ctx, func(f ashlar.ChangedFile) error {
+	r, err := a.ChangedFiles(ctx, func(f report.ChangedFile) error {
 		if len(kinds) > 0 && !slices.ContainsFunc(f.Changes, func(kind string) bool { return slices.Contains(kinds, kind) }) {
 			return nil
 		}

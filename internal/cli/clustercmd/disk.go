@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewDisk returns `ashlar disk`.
@@ -55,7 +56,7 @@ serial number and SMART state. The SMART state needs smartctl on the node.
   ashlar disk list -json`,
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *ashlar.Status) error {
+			return inv.WithStatus(c.Context(), func(st *report.Status) error {
 				if inv.JSON {
 					return command.PrintJSON(inv.Out, st.Disks)
 				}
@@ -74,7 +75,7 @@ const stateMax = 60
 const oldFigures = 5 * time.Second
 
 // PrintDisks prints the table of disks.
-func PrintDisks(inv *command.Invocation, ds []ashlar.DiskStatus) {
+func PrintDisks(inv *command.Invocation, ds []report.DiskStatus) {
 	t := table.New("disk", "node", "path", "state", "used", "free", "total", "chunks", "groups", "damaged", "labels", "latency", "scrubbed")
 	t.Columns[t.Index("used")].ConsoleOnly = true
 	for _, d := range ds {
@@ -110,7 +111,7 @@ func PrintDisks(inv *command.Invocation, ds []ashlar.DiskStatus) {
 }
 
 // CatalogRebuild describes the progress of a rebuild. It returns "" if there is none.
-func CatalogRebuild(left ashlar.CatalogRebuild) string {
+func CatalogRebuild(left report.CatalogRebuild) string {
 	const text = "the catalog of chunks is being rebuilt in the background; "
 	switch {
 	case left.Directories > 0:
@@ -140,12 +141,12 @@ func runDiskInfo(ctx context.Context, inv *command.Invocation, arg string) error
 	if err != nil {
 		return err
 	}
-	return inv.WithStatus(ctx, func(st *ashlar.Status) error {
+	return inv.WithStatus(ctx, func(st *report.Status) error {
 		d, err := admin.FindDisk(st, id)
 		if err != nil {
 			return err
 		}
-		on := []ashlar.GroupStatus{}
+		on := []report.GroupStatus{}
 		for _, gr := range st.Groups {
 			for _, m := range gr.Members {
 				if m.Disk == uint32(id) {
@@ -155,17 +156,17 @@ func runDiskInfo(ctx context.Context, inv *command.Invocation, arg string) error
 		}
 		if inv.JSON {
 			return command.PrintJSON(inv.Out, struct {
-				ashlar.DiskStatus
-				On []ashlar.GroupStatus `json:"placement_groups"`
+				report.DiskStatus
+				On []report.GroupStatus `json:"placement_groups"`
 			}{d, on})
 		}
-		PrintDisks(inv, []ashlar.DiskStatus{d})
+		PrintDisks(inv, []report.DiskStatus{d})
 		if d.Error != "" {
 			inv.Sayf("error: %s", d.Error)
 		}
 		inv.Sayf("uuid %s; %d damaged blocks found, %d repaired\n", d.UUID, d.Damaged, d.Repaired)
 		PrintGroups(inv, on)
-		printDrives(inv, []ashlar.DiskStatus{d})
+		printDrives(inv, []report.DiskStatus{d})
 		return nil
 	})
 }

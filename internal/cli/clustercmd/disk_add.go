@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func addNewDiskFlags(c *cobra.Command, disk *admin.NewDisk) {
@@ -118,7 +119,7 @@ func runDiskReplace(ctx context.Context, inv *command.Invocation, conn *admin.Co
 }
 
 // warnIfFull warns about a new disk that has no usable space.
-func warnIfFull(inv *command.Invocation, d *ashlar.DiskStatus) {
+func warnIfFull(inv *command.Invocation, d *report.DiskStatus) {
 	if d.Total > 0 && d.Free == 0 {
 		fmt.Fprintf(inv.Err, "warning: no data can move to disk %d (%s), because it has no free space beyond its reserve; "+
 			"use a larger disk, or set a smaller reserve in a [[disk]] section for %s in the ashlar.toml of %s, and restart the node\n",
@@ -126,14 +127,14 @@ func warnIfFull(inv *command.Invocation, d *ashlar.DiskStatus) {
 	}
 }
 
-func chunkserverNames(st *ashlar.Status) (names []string) {
+func chunkserverNames(st *report.Status) (names []string) {
 	for _, n := range st.Nodes {
 		names = append(names, n.Name)
 	}
 	return names
 }
 
-func diskNumbersOf(st *ashlar.Status) (numbers []string) {
+func diskNumbersOf(st *report.Status) (numbers []string) {
 	for _, d := range st.Disks {
 		numbers = append(numbers, fmt.Sprintf("%d\t%s on %s, %s", d.ID, d.Path, d.Node, d.State))
 	}

@@ -9,10 +9,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // ToSync tells how many bytes and groups lack a copy.
-func ToSync(st *ashlar.Status) (left uint64, groups int) {
+func ToSync(st *report.Status) (left uint64, groups int) {
 	for _, gr := range st.Groups {
 		whole := true
 		for _, m := range gr.Members {
@@ -27,7 +28,7 @@ func ToSync(st *ashlar.Status) (left uint64, groups int) {
 }
 
 // GroupSummary counts groups by state: "48 ok, 3 degraded".
-func GroupSummary(gs []ashlar.GroupStatus) string {
+func GroupSummary(gs []report.GroupStatus) string {
 	count := map[string]int{}
 	for _, g := range gs {
 		count[g.State]++
@@ -45,7 +46,7 @@ func GroupSummary(gs []ashlar.GroupStatus) string {
 }
 
 // PrintGroups prints the table of placement groups.
-func PrintGroups(inv *command.Invocation, gs []ashlar.GroupStatus) {
+func PrintGroups(inv *command.Invocation, gs []report.GroupStatus) {
 	t := table.New("group", "pool", "epoch", "state", "members")
 	for _, gr := range gs {
 		t.Add(table.Ref(table.Group, gr.ID), table.Ref(table.Pool, gr.Pool), gr.Epoch, table.StateOf(gr.State), memberList(gr.Members))
@@ -54,7 +55,7 @@ func PrintGroups(inv *command.Invocation, gs []ashlar.GroupStatus) {
 }
 
 // memberList writes the members of a group: "n1/1* n2/3 n3/5 (syncing)".
-func memberList(ms []ashlar.MemberStatus) string {
+func memberList(ms []report.MemberStatus) string {
 	var out []string
 	for _, m := range ms {
 		s := fmt.Sprintf("%s/%d", m.Node, m.Disk)

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewLost returns `ashlar lost`.
@@ -131,7 +132,7 @@ func listUnavailable(ctx context.Context, inv *command.Invocation, conn *admin.C
 	return nil
 }
 
-func listLost(ctx context.Context, inv *command.Invocation, conn *admin.Conn, loss *ashlar.Loss, limit uint64) error {
+func listLost(ctx context.Context, inv *command.Invocation, conn *admin.Conn, loss *report.Loss, limit uint64) error {
 	p := &affectedPrinter{inv: inv, limit: limit, recorded: true}
 	if err := conn.LostFiles(ctx, loss, p.add, nil); err != nil {
 		return err
@@ -169,7 +170,7 @@ type affectedPrinter struct {
 }
 
 // add prints a file, and reports whether to continue.
-func (p *affectedPrinter) add(f ashlar.AffectedFile) bool {
+func (p *affectedPrinter) add(f report.AffectedFile) bool {
 	if p.cut = p.limit > 0 && p.count == p.limit; p.cut {
 		return false
 	}
@@ -185,7 +186,7 @@ func (p *affectedPrinter) add(f ashlar.AffectedFile) bool {
 		return p.err == nil
 	}
 	name := f.Text()
-	if f.Type == ashlar.NameNone {
+	if f.Type == report.NameNone {
 		name = fmt.Sprintf("inode %d", uint64(f.Inode))
 	}
 	if p.recorded {

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 type lostAcceptOptions struct {
@@ -118,7 +119,7 @@ func sayLostSets(ctx context.Context, inv *command.Invocation, conn *admin.Conn,
 }
 
 // refuse shows a plan, and returns the error that asks for consent.
-func (o lostAcceptOptions) refuse(inv *command.Invocation, plan *ashlar.Loss, undecided bool) error {
+func (o lostAcceptOptions) refuse(inv *command.Invocation, plan *report.Loss, undecided bool) error {
 	older, partial := plan.OlderReplicas(), 0
 	for _, group := range plan.Groups {
 		if group.Partial {
@@ -157,9 +158,9 @@ func (o lostAcceptOptions) refuse(inv *command.Invocation, plan *ashlar.Loss, un
 const lossPreview = 20
 
 // reportLoss shows the first affected files of an accepted loss, and how to list all.
-func reportLoss(ctx context.Context, inv *command.Invocation, conn *admin.Conn, loss *ashlar.Loss) error {
+func reportLoss(ctx context.Context, inv *command.Invocation, conn *admin.Conn, loss *report.Loss) error {
 	st, err := conn.Summary(ctx)
-	if err == nil && slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Sets.Unavailable > 0 }) {
+	if err == nil && slices.ContainsFunc(st.Tiers, func(t report.TierStatus) bool { return t.Sets.Unavailable > 0 }) {
 		defer inv.Sayf("encoded data is unreadable too, which the record does not show; to list its files: ashlar lost list")
 	} else if err == nil && len(st.Tiers) > 0 && loss.Files > 0 {
 		defer inv.Sayf("`ashlar inspect rebuild` can recover encoded data from its shards, until you run `ashlar lost forget %d --force`", loss.ID)

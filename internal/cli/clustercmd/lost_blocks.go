@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func newLostBlocksCmd(inv *command.Invocation) *cobra.Command {
@@ -95,16 +96,16 @@ func acknowledgeByName(ctx context.Context, conn *admin.Conn, names []string) er
 	return conn.AcknowledgeAmbiguous(ctx, inodesOf(files))
 }
 
-func isAmbiguous(f *ashlar.DamagedFile) bool { return f.Ambiguous > 0 }
+func isAmbiguous(f *report.DamagedFile) bool { return f.Ambiguous > 0 }
 
 // findDamaged returns the named files. Each must be listed, and meet a condition.
-func findDamaged(ctx context.Context, conn *admin.Conn, op string, names []string, meets func(*ashlar.DamagedFile) bool) (files []ashlar.DamagedFile, err error) {
+func findDamaged(ctx context.Context, conn *admin.Conn, op string, names []string, meets func(*report.DamagedFile) bool) (files []report.DamagedFile, err error) {
 	list, err := conn.Damage(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names {
-		i := slices.IndexFunc(list.Files, func(f ashlar.DamagedFile) bool {
+		i := slices.IndexFunc(list.Files, func(f report.DamagedFile) bool {
 			return meets(&f) && (f.Text() == name || name != "" && string(f.Path) == name || f.Image == admin.FullSource(name))
 		})
 		if i < 0 {
@@ -115,7 +116,7 @@ func findDamaged(ctx context.Context, conn *admin.Conn, op string, names []strin
 	return files, nil
 }
 
-func inodesOf(files []ashlar.DamagedFile) (inodes []ashlar.Inode) {
+func inodesOf(files []report.DamagedFile) (inodes []ashlar.Inode) {
 	for _, f := range files {
 		inodes = append(inodes, f.Inode)
 	}
@@ -123,7 +124,7 @@ func inodesOf(files []ashlar.DamagedFile) (inodes []ashlar.Inode) {
 }
 
 // completeDamaged offers the names of the listed files that meet a condition.
-func completeDamaged(inv *command.Invocation, meets func(*ashlar.DamagedFile) bool) cobra.CompletionFunc {
+func completeDamaged(inv *command.Invocation, meets func(*report.DamagedFile) bool) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
 		defer cancel()

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func newLostSalvageCmd(inv *command.Invocation) *cobra.Command {
@@ -71,4 +72,4 @@ func salvage(ctx context.Context, inv *command.Invocation, conn *admin.Conn, nam
 	return nil
 }
 
-func isUnreadable(f *ashlar.DamagedFile) bool { return f.Unreadable > 0 }
+func isUnreadable(f *report.DamagedFile) bool { return f.Unreadable > 0 }

@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewNode returns `ashlar node`.
@@ -115,7 +116,7 @@ func nodeState(n *admin.Node) table.Cell {
 		return out
 	}
 	drain := ", drained"
-	if slices.ContainsFunc(n.Disks, func(d ashlar.DiskStatus) bool { return d.Groups+d.ShardSets > 0 }) {
+	if slices.ContainsFunc(n.Disks, func(d report.DiskStatus) bool { return d.Groups+d.ShardSets > 0 }) {
 		drain = ", draining"
 	}
 	return table.State(max(out.Severity, table.Busy), out.Text+drain)
@@ -319,11 +320,11 @@ func (o DrainOptions) await(ctx context.Context, inv *command.Invocation, a *adm
 	}
 	b := command.NewBar(inv, "draining "+what, 0, false)
 	most, left := 0, 0
-	var disks []ashlar.DiskStatus
+	var disks []report.DiskStatus
 	var obstacles []string
 	var asked time.Time
 	warned := map[string]bool{}
-	err := wait(ctx, func(st *ashlar.Status, groups int) {
+	err := wait(ctx, func(st *report.Status, groups int) {
 		most, left, disks = max(most, groups), groups, st.Disks
 		b.SetTitle(drainingLine(what, st))
 		b.Set(uint64(most-left), uint64(most))
@@ -353,7 +354,7 @@ func (o DrainOptions) await(ctx context.Context, inv *command.Invocation, a *adm
 }
 
 // drainObstacles returns the distinct reasons why groups cannot move. Each includes its next step.
-func drainObstacles(x *ashlar.Explanation) (obstacles []string) {
+func drainObstacles(x *report.Explanation) (obstacles []string) {
 	for _, group := range x.Groups {
 		if group.State == "unavailable" {
 			obstacles = append(obstacles, "some data has no reachable in-sync replica: "+slowDrainHint(inSyncDisks(&group, x.Disks)))
@@ -379,9 +380,9 @@ func drainObstacles(x *ashlar.Explanation) (obstacles []string) {
 }
 
 // inSyncDisks returns the disks that have an in-sync replica of a group.
-func inSyncDisks(group *ashlar.GroupWhy, disks []ashlar.DiskStatus) (out []ashlar.DiskStatus) {
+func inSyncDisks(group *report.GroupWhy, disks []report.DiskStatus) (out []report.DiskStatus) {
 	for _, d := range disks {
-		if slices.ContainsFunc(group.Members, func(m ashlar.MemberStatus) bool { return m.Disk == d.ID && m.State == ashlar.InSync.String() }) {
+		if slices.ContainsFunc(group.Members, func(m report.MemberStatus) bool { return m.Disk == d.ID && m.State == ashlar.InSync.String() }) {
 			out = append(out, d)
 		}
 	}
@@ -389,7 +390,7 @@ func inSyncDisks(group *ashlar.GroupWhy, disks []ashlar.DiskStatus) (out []ashla
 }
 
 // slowDrainHint names the likely cause of a drain that has not finished.
-func slowDrainHint(disks []ashlar.DiskStatus) string {
+func slowDrainHint(disks []report.DiskStatus) string {
 	for _, d := range disks {
 		if d.Groups+d.ShardSets > 0 && slices.Contains([]string{"offline", "stalled", "failed"}, d.State) {
 			return fmt.Sprintf("disk %d is out of service, and any data that only this disk has cannot move; do not erase it, and run `ashlar status` to see the cause; "+
@@ -400,7 +401,7 @@ func slowDrainHint(disks []ashlar.DiskStatus) string {
 }
 
 // drainingLine says what is drained and how long all copying will take.
-func drainingLine(what string, st *ashlar.Status) string {
+func drainingLine(what string, st *report.Status) string {
 	line := "draining " + what
 	for _, p := range st.Pools {
 		if p.Repair.Active() {

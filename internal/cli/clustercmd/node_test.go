@@ -9,16 +9,17 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestNodesAreJoinedByNameAndInOrder(t *testing.T) {
-	st := &ashlar.Status{
-		Masters: []ashlar.MasterStatus{{Name: "n10", Leader: true, Alive: true}, {Name: "n2", Alive: false}},
-		Nodes: []ashlar.NodeStatus{
+	st := &report.Status{
+		Masters: []report.MasterStatus{{Name: "n10", Leader: true, Alive: true}, {Name: "n2", Alive: false}},
+		Nodes: []report.NodeStatus{
 			{Name: "n2", State: "up", Alive: true, Drain: true}, {Name: "store", State: "silent", Alive: true},
 			{Name: "gone", State: "down"}, {Name: "out", State: "up", Alive: true, Drain: true},
 		},
-		Disks: []ashlar.DiskStatus{{ID: 1, Node: "n2"}, {ID: 2, Node: "n2", Groups: 1}, {ID: 3, Node: "out"}},
+		Disks: []report.DiskStatus{{ID: 1, Node: "n2"}, {ID: 2, Node: "n2", Groups: 1}, {ID: 3, Node: "out"}},
 	}
 	all := admin.NodesOf(st, []admin.GatewayInfo{
 		{Gateway: admin.Gateway{Name: "n10", Away: true}}, {Gateway: admin.Gateway{Name: "door1"}, Answers: true},
@@ -46,7 +47,7 @@ func TestNodesAreJoinedByNameAndInOrder(t *testing.T) {
 }
 
 func TestADrainNamesTheObstaclesOfShardSets(t *testing.T) {
-	e := &ashlar.Explanation{Tiers: []ashlar.TierWhy{{Pool: "p", Moves: []ashlar.MoveWhy{{Why: "room", Text: "add a disk"}, {Why: "drain", Text: "copying"}}}}}
+	e := &report.Explanation{Tiers: []report.TierWhy{{Pool: "p", Moves: []report.MoveWhy{{Why: "room", Text: "add a disk"}, {Why: "drain", Text: "copying"}}}}}
 	if got := drainObstacles(e); !slices.Equal(got, []string{"pool p: add a disk"}) {
 		t.Errorf("the obstacles are %q", got)
 	}

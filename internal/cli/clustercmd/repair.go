@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewRepair returns `ashlar repair`.
@@ -42,7 +42,7 @@ together. REASON is the most urgent purpose: repair, drain or rebalance.
   ashlar repair status -json`,
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *ashlar.Status) error {
+			return inv.WithStatus(c.Context(), func(st *report.Status) error {
 				if inv.JSON {
 					return command.PrintJSON(inv.Out, repairsOf(st))
 				}
@@ -56,10 +56,10 @@ together. REASON is the most urgent purpose: repair, drain or rebalance.
 // poolRepair is what repair status prints of a pool as JSON.
 type poolRepair struct {
 	Pool string `json:"pool"`
-	ashlar.Repair
+	report.Repair
 }
 
-func repairsOf(st *ashlar.Status) []poolRepair {
+func repairsOf(st *report.Status) []poolRepair {
 	out := []poolRepair{}
 	for _, p := range st.Pools {
 		out = append(out, poolRepair{p.Name, p.Repair})
@@ -67,7 +67,7 @@ func repairsOf(st *ashlar.Status) []poolRepair {
 	return out
 }
 
-func printRepairs(inv *command.Invocation, st *ashlar.Status) {
+func printRepairs(inv *command.Invocation, st *report.Status) {
 	t := table.New("pool", "groups", "copied", "left", "speed", "done in", "limit per node", "repair-after", "shard sets", "reason")
 	for _, p := range st.Pools {
 		r := p.Repair
@@ -80,7 +80,7 @@ func printRepairs(inv *command.Invocation, st *ashlar.Status) {
 }
 
 // timeLeft says when a repair will be done.
-func timeLeft(r ashlar.Repair) table.Cell {
+func timeLeft(r report.Repair) table.Cell {
 	switch {
 	case r.Paused:
 		return table.Of("paused")
@@ -93,7 +93,7 @@ func timeLeft(r ashlar.Repair) table.Cell {
 }
 
 // RepairLine says in one line what is being copied.
-func RepairLine(r ashlar.Repair) string {
+func RepairLine(r report.Repair) string {
 	limit := fmt.Sprintf("limit %s/s per node; replicas are recreated after %v of absence", config.FormatSize(r.Limit), time.Duration(r.After*float64(time.Second)))
 	switch {
 	case !r.Active() && r.Paused:

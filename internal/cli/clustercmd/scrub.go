@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewScrub returns `ashlar scrub`.
@@ -41,12 +41,12 @@ scrub is overdue. "ashlar disk list" shows the last complete scrub of each disk.
   ashlar scrub status -json`,
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *ashlar.Status) error { return printScrubStatus(inv, st) })
+			return inv.WithStatus(c.Context(), func(st *report.Status) error { return printScrubStatus(inv, st) })
 		},
 	}
 }
 
-func printScrubStatus(inv *command.Invocation, st *ashlar.Status) error {
+func printScrubStatus(inv *command.Invocation, st *report.Status) error {
 	s := st.Scrub
 	if s == nil {
 		return command.MissingStatus(st, "the scrub status")
@@ -59,7 +59,7 @@ func printScrubStatus(inv *command.Invocation, st *ashlar.Status) error {
 	}
 	if inv.JSON {
 		return command.PrintJSON(inv.Out, struct {
-			*ashlar.ScrubStatus
+			*report.ScrubStatus
 			Overdue int `json:"disks_overdue"`
 		}{s, overdue})
 	}
@@ -76,7 +76,7 @@ func printScrubStatus(inv *command.Invocation, st *ashlar.Status) error {
 }
 
 // lastScrub is the cell for the last complete scrub of a disk.
-func lastScrub(d *ashlar.DiskStatus) table.Cell {
+func lastScrub(d *report.DiskStatus) table.Cell {
 	text := "never"
 	if !d.LastScrub.IsZero() {
 		age := time.Duration(d.ScrubAge * float64(time.Second))

@@ -7,18 +7,18 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // CompleteFirstFromStatus completes the first argument of a command.
-func (inv *Invocation) CompleteFirstFromStatus(values func(*ashlar.Status) []string) cobra.CompletionFunc {
+func (inv *Invocation) CompleteFirstFromStatus(values func(*report.Status) []string) cobra.CompletionFunc {
 	return func(c *cobra.Command, a []string, _ string) (out []string, _ cobra.ShellCompDirective) {
 		if len(a) > 0 {
 			return nil, cobra.ShellCompDirectiveFilterDirs
 		}
 		ctx, cancel := context.WithTimeout(c.Context(), CompleteTimeout)
 		defer cancel()
-		_ = inv.WithStatus(ctx, func(st *ashlar.Status) error { // without an answer there is nothing to offer
+		_ = inv.WithStatus(ctx, func(st *report.Status) error { // without an answer there is nothing to offer
 			out = values(st)
 			return nil
 		})
@@ -30,7 +30,7 @@ func (inv *Invocation) CompleteFirstFromStatus(values func(*ashlar.Status) []str
 func (inv *Invocation) CompleteVolumeNames(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), CompleteTimeout)
 	defer cancel()
-	_ = inv.WithStatus(ctx, func(st *ashlar.Status) error { // nothing is offered then
+	_ = inv.WithStatus(ctx, func(st *report.Status) error { // nothing is offered then
 		for _, v := range st.Volumes {
 			names = append(names, v.Name)
 		}
@@ -43,7 +43,7 @@ func (inv *Invocation) CompleteVolumeNames(c *cobra.Command, _ []string, _ strin
 func (inv *Invocation) CompletePools(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), CompleteTimeout)
 	defer cancel()
-	_ = inv.WithStatus(ctx, func(st *ashlar.Status) error { // nothing is offered then
+	_ = inv.WithStatus(ctx, func(st *report.Status) error { // nothing is offered then
 		for _, p := range st.Pools {
 			names = append(names, p.Name)
 		}
@@ -63,7 +63,7 @@ func (inv *Invocation) CompleteWhy(c *cobra.Command, a []string, _ string) ([]st
 	ctx, cancel := context.WithTimeout(c.Context(), CompleteTimeout)
 	defer cancel()
 	var out []string
-	_ = inv.WithStatus(ctx, func(st *ashlar.Status) error { // without an answer there is nothing to offer
+	_ = inv.WithStatus(ctx, func(st *report.Status) error { // without an answer there is nothing to offer
 		switch a[0] {
 		case "pg":
 			for _, x := range st.Groups {

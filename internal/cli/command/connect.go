@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // CallTimeout bounds one administrative request, including a leader election.
@@ -34,7 +35,7 @@ func (inv *Invocation) Admin(fn func(*admin.Conn) error) error {
 }
 
 // WithStatus runs fn on the state of the cluster.
-func (inv *Invocation) WithStatus(ctx context.Context, fn func(*ashlar.Status) error) error {
+func (inv *Invocation) WithStatus(ctx context.Context, fn func(*report.Status) error) error {
 	return inv.Admin(func(a *admin.Conn) error {
 		st, err := a.Status(ctx)
 		if err != nil {
@@ -45,7 +46,7 @@ func (inv *Invocation) WithStatus(ctx context.Context, fn func(*ashlar.Status) e
 }
 
 // MissingStatus explains why st lacks a part that leaders report since 0.7.0, and only to administrators.
-func MissingStatus(st *ashlar.Status, part string) error {
+func MissingStatus(st *report.Status, part string) error {
 	const next = "use the cluster secret, or a key from `ashlar key create NAME --admin`"
 	if st.Upgrade == nil { // the leader is older than 0.12.0, and does not report its release
 		err := Failf(ashlar.Unsupported, "cannot show %s: your key is not an administrator key, or the leader is older than 0.7.0", part)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // CauseForAdmins replaces a message that may name a file.
@@ -33,7 +34,7 @@ func OrNone(s string) string {
 }
 
 // SayInTrash says how to get a deleted image or volume back.
-func SayInTrash(inv *Invocation, t ashlar.TrashStatus, restoreFlag string) {
+func SayInTrash(inv *Invocation, t report.TrashStatus, restoreFlag string) {
 	inv.Sayf("the trash keeps it for %s, unless its pool is short of space; to get it back: ashlar trash restore %s", TrashRetentionText(t.Retention), restoreFlag)
 }
 

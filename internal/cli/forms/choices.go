@@ -31,6 +31,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // choiceLookup finds the known values of the fields of one form.
@@ -203,7 +204,7 @@ func snapshotChoices(l *choiceLookup) console.Offer {
 
 // volumeSnapshotChoices opens a session only if a volume has snapshots.
 func volumeSnapshotChoices(l *choiceLookup) console.Offer {
-	if !slices.ContainsFunc(l.Status.Volumes, func(v ashlar.VolumeStatus) bool { return v.Snapshots > 0 }) {
+	if !slices.ContainsFunc(l.Status.Volumes, func(v report.VolumeStatus) bool { return v.Snapshots > 0 }) {
 		return console.Offer{Open: true}
 	}
 	return orOther(completed(snapshotcmd.CompleteVolumeSnapshots))(l)

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestEverySourceOfChoicesBelongsToAField(t *testing.T) {
@@ -57,13 +57,13 @@ func TestFormsOfferTheKnownValues(t *testing.T) {
 
 // withNodeDown returns a cluster whose node n1a has been down for some seconds.
 func withNodeDown(t *testing.T, seconds float64) *madeUp {
-	m, st := makeUp(3, 3, "a"), &ashlar.Status{}
+	m, st := makeUp(3, 3, "a"), &report.Status{}
 	if err := json.Unmarshal(m.status, st); err != nil {
 		t.Fatal(err)
 	}
 	st.Pools[0].Repair.After, st.Disks[1].Groups = 600, 1
 	st.Nodes[1].Alive, st.Nodes[1].State, st.Nodes[1].Silent = false, "down", seconds
-	st.Problems = []ashlar.Risk{{Severity: "at risk", Kind: wire.RiskGroupsOneCopy}, {Severity: "warning", Kind: wire.RiskNodeDown, Node: "n1a", Next: "start it"}}
+	st.Problems = []report.Risk{{Severity: "at risk", Kind: wire.RiskGroupsOneCopy}, {Severity: "warning", Kind: wire.RiskNodeDown, Node: "n1a", Next: "start it"}}
 	m.status, _ = json.Marshal(st)
 	return m
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
@@ -16,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // madeUpNode reads the documents of a made-up cluster, and cannot open a session.
@@ -24,7 +24,7 @@ type madeUpNode struct {
 	*madeUp
 }
 
-func (n madeUpNode) PageConn(client.Config, *ashlar.Status) *admin.Conn {
+func (n madeUpNode) PageConn(client.Config, *report.Status) *admin.Conn {
 	return (*admin.Conn)(adminconn.New(n, adminconn.Options{}))
 }
 
@@ -112,13 +112,13 @@ func TestAnEditFormSendsOnlyTheChangedFields(t *testing.T) {
 }
 
 func TestOnlyAnAdminSeesTheFilesThatProblemsName(t *testing.T) {
-	m, st := makeUp(3, 3, "a"), &ashlar.Status{}
+	m, st := makeUp(3, 3, "a"), &report.Status{}
 	if err := json.Unmarshal(m.status, st); err != nil {
 		t.Fatal(err)
 	}
 	st.Problems = nil
 	for _, kind := range []string{wire.RiskBlocksLost, wire.RiskBlocksAmbiguous, wire.RiskBackupJobFailed, wire.RiskSchedule, wire.RiskS3Lifecycle} {
-		st.Problems = append(st.Problems, ashlar.Risk{Severity: "degraded", Kind: kind, What: "it fails: main:/salaries"})
+		st.Problems = append(st.Problems, report.Risk{Severity: "degraded", Kind: kind, What: "it fails: main:/salaries"})
 	}
 	m.status, _ = json.Marshal(st)
 	for _, role := range []access.Role{access.Viewer, access.Operator, access.Admin} {

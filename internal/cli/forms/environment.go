@@ -21,12 +21,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Node is the node whose console runs a command. *node.Node implements it.
 type Node interface {
 	ClientConfig(prefix string) client.Config
-	PageConn(conf client.Config, status *ashlar.Status) *admin.Conn
+	PageConn(conf client.Config, status *report.Status) *admin.Conn
 	RecordCommand(by, name, line string, err error)
 }
 

@@ -20,7 +20,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/client/documenttest"
@@ -31,6 +30,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func offered() map[string]*console.Command { return NewCommands(nil, NewRoot).List() }
@@ -182,7 +182,7 @@ func (offlineNode) RecordCommand(_, _, _ string, _ error) {}
 
 func (offlineNode) ClientConfig(string) client.Config { return client.Config{} }
 
-func (offlineNode) PageConn(conf client.Config, status *ashlar.Status) *admin.Conn {
+func (offlineNode) PageConn(conf client.Config, status *report.Status) *admin.Conn {
 	return plumbing.PageConn(conf, nil, nil, status)
 }
 
@@ -195,27 +195,27 @@ type madeUp struct {
 }
 
 func makeUp(nodes, disks int, word string) *madeUp {
-	st := &ashlar.Status{
-		Health: "at risk", Total: 1 << 50, Free: 1 << 49, Problems: []ashlar.Risk{{Severity: "at risk", Kind: wire.RiskNodeDown, Subject: word, What: word, Next: word}},
-		Masters: []ashlar.MasterStatus{{Name: "n0" + word, Addr: word + ":1", Alive: true, Leader: true}},
-		Pools:   []ashlar.PoolStatus{{Name: word, Repair: ashlar.Repair{Groups: 1, Left: 1 << 30, Time: 60}}},
-		Volumes: []ashlar.VolumeStatus{{Name: word, Pool: word}}, Sessions: []ashlar.SessionState{{Name: word}},
-		Tiers:   []ashlar.TierStatus{{Pool: word, State: admin.TierOn, Code: "2+1", Labels: []string{word}, AfterSeconds: 60, SavedBytes: 1 << 30, Paused: word}},
-		Upgrade: &ashlar.UpgradeStatus{Finished: true, Releases: map[string]string{"n0" + word: word}},
+	st := &report.Status{
+		Health: "at risk", Total: 1 << 50, Free: 1 << 49, Problems: []report.Risk{{Severity: "at risk", Kind: wire.RiskNodeDown, Subject: word, What: word, Next: word}},
+		Masters: []report.MasterStatus{{Name: "n0" + word, Addr: word + ":1", Alive: true, Leader: true}},
+		Pools:   []report.PoolStatus{{Name: word, Repair: report.Repair{Groups: 1, Left: 1 << 30, Time: 60}}},
+		Volumes: []report.VolumeStatus{{Name: word, Pool: word}}, Sessions: []report.SessionState{{Name: word}},
+		Tiers:   []report.TierStatus{{Pool: word, State: admin.TierOn, Code: "2+1", Labels: []string{word}, AfterSeconds: 60, SavedBytes: 1 << 30, Paused: word}},
+		Upgrade: &report.UpgradeStatus{Finished: true, Releases: map[string]string{"n0" + word: word}},
 	}
 	for i := range nodes {
-		st.Nodes = append(st.Nodes, ashlar.NodeStatus{Name: fmt.Sprint("n", i, word), Addr: word, Rack: word, Alive: true, State: "up"})
+		st.Nodes = append(st.Nodes, report.NodeStatus{Name: fmt.Sprint("n", i, word), Addr: word, Rack: word, Alive: true, State: "up"})
 	}
 	for i := range disks {
-		st.Disks = append(st.Disks, ashlar.DiskStatus{
+		st.Disks = append(st.Disks, report.DiskStatus{
 			ID: uint32(i + 1), Node: st.Nodes[i%nodes].Name, Path: "/srv/" + word, Labels: []string{word}, State: "ok", Total: 1 << 40, Free: uint64(i) << 30,
 		})
 	}
 	for i := range 4 * disks {
-		g := ashlar.GroupStatus{ID: uint32(i + 1), Pool: word, State: "ok"}
+		g := report.GroupStatus{ID: uint32(i + 1), Pool: word, State: "ok"}
 		for k := range 3 {
 			d := st.Disks[(i+k)%disks]
-			g.Members = append(g.Members, ashlar.MemberStatus{Disk: d.ID, Node: d.Node, State: "in-sync", Alive: true, Why: word})
+			g.Members = append(g.Members, report.MemberStatus{Disk: d.ID, Node: d.Node, State: "in-sync", Alive: true, Why: word})
 		}
 		st.Groups = append(st.Groups, g)
 	}

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestConsoleSaysThatOneMasterIsNoRedundancy(t *testing.T) {
 	m := makeUp(3, 3, "a")
-	var st ashlar.Status
+	var st report.Status
 	err := json.Unmarshal(m.status, &st)
 	if err == nil {
 		st.Health, st.Problems, st.Masters = "ok", nil, st.Masters[:1]

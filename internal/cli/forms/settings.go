@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
@@ -27,6 +26,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // editors has the commands whose forms open with the current values.
@@ -467,7 +467,7 @@ func encryptionValues(ctx context.Context, a *admin.Conn, _ console.Call) comman
 }
 
 func volumeValues(l *choiceLookup) command.SettingValues {
-	i := slices.IndexFunc(l.Status.Volumes, func(v ashlar.VolumeStatus) bool { return v.Name == l.Args[0] })
+	i := slices.IndexFunc(l.Status.Volumes, func(v report.VolumeStatus) bool { return v.Name == l.Args[0] })
 	if i < 0 {
 		return nil
 	}

@@ -8,24 +8,24 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // pathIsFree reports whether the directory of a disk can be unmounted for its replacement.
-func pathIsFree(d *ashlar.DiskStatus) bool {
+func pathIsFree(d *report.DiskStatus) bool {
 	return slices.Contains([]string{"offline", "stalled", "failed"}, d.State) && d.PathUsedBy == 0
 }
 
 // isBeingReplaced reports whether a disk has a replacement that is still part of the cluster.
-func (t *task) isBeingReplaced(d ashlar.DiskStatus) bool {
-	return slices.ContainsFunc(t.Status.Disks, func(o ashlar.DiskStatus) bool { return o.ID == d.ReplacedBy })
+func (t *task) isBeingReplaced(d report.DiskStatus) bool {
+	return slices.ContainsFunc(t.Status.Disks, func(o report.DiskStatus) bool { return o.ID == d.ReplacedBy })
 }
 
 // chosenDisk returns nil if the user has not chosen a disk yet.
-func (t *task) chosenDisk() (*ashlar.DiskStatus, error) {
+func (t *task) chosenDisk() (*report.DiskStatus, error) {
 	if t.Answers["disk"] == "" {
 		return nil, nil
 	}
@@ -36,7 +36,7 @@ func (t *task) chosenDisk() (*ashlar.DiskStatus, error) {
 		if t.isBeingReplaced(d) {
 			return nil, fmt.Errorf("disk %d is already being replaced by disk %d, so leave the new drive mounted; the overview shows the progress", d.ID, d.ReplacedBy)
 		}
-		if !slices.ContainsFunc(t.Status.Nodes, func(n ashlar.NodeStatus) bool { return n.Name == d.Node && n.Alive }) {
+		if !slices.ContainsFunc(t.Status.Nodes, func(n report.NodeStatus) bool { return n.Name == d.Node && n.Alive }) {
 			return nil, fmt.Errorf("node %s is down, so its disk may be intact: start the node, and then open this task again", d.Node)
 		}
 		return &t.Status.Disks[i], nil
@@ -48,7 +48,7 @@ func (t *task) chosenDisk() (*ashlar.DiskStatus, error) {
 func (t *task) askWhichDisk() (*console.Questions, error) {
 	st := *t.Status
 	st.Disks = slices.DeleteFunc(slices.Clone(st.Disks), t.isBeingReplaced)
-	slices.SortStableFunc(st.Disks, func(a, b ashlar.DiskStatus) int { return int(table.SeverityOf(b.State) - table.SeverityOf(a.State)) })
+	slices.SortStableFunc(st.Disks, func(a, b report.DiskStatus) int { return int(table.SeverityOf(b.State) - table.SeverityOf(a.State)) })
 	choices := diskChoices(&choiceLookup{Call: console.Call{Status: &st}}).Choices
 	if len(choices) == 0 {
 		return nil, errors.New("the cluster has no disk yet")
@@ -120,10 +120,10 @@ func (t *task) askReplace(context.Context) (*console.Questions, error) {
 }
 
 // freeDiskPath proposes a mount point next to a disk's directory.
-func (t *task) freeDiskPath(d *ashlar.DiskStatus) string {
+func (t *task) freeDiskPath(d *report.DiskStatus) string {
 	for n := 2; ; n++ {
 		dir := fmt.Sprint(strings.TrimRight(d.Path, "0123456789"), n)
-		if !slices.ContainsFunc(t.Status.Disks, func(o ashlar.DiskStatus) bool { return o.Node == d.Node && o.Path == dir }) {
+		if !slices.ContainsFunc(t.Status.Disks, func(o report.DiskStatus) bool { return o.Node == d.Node && o.Path == dir }) {
 			return dir
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/restore"
 	"github.com/ashlarfs/ashlar/internal/cli/trashcmd"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // The task "restore" takes its source from one of the hidden answers "snapshot", "backup" and "trash". The last has
@@ -37,7 +38,7 @@ const (
 )
 
 func (t *task) pathState(ctx context.Context, r command.VolumePath) (state pathState, err error) {
-	if !slices.ContainsFunc(t.Status.Volumes, func(v ashlar.VolumeStatus) bool { return v.Name == r.Volume }) {
+	if !slices.ContainsFunc(t.Status.Volumes, func(v report.VolumeStatus) bool { return v.Name == r.Volume }) {
 		return pathNoVolume, nil
 	}
 	err = t.inv.AtPath(ctx, r.Text, func(v *client.Volume, _ command.VolumePath) error {

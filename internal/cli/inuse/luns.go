@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Selector selects LUNs by their source.
@@ -43,7 +44,7 @@ func Effects(ctx context.Context, inv *command.Invocation, selects Selector, wha
 	err = inv.Admin(func(conn *admin.Conn) error {
 		targets, err := state.ReadAll[admin.Target](ctx, conn, "target/")
 		if err == nil {
-			e = weakening.SourceChange(targets, selects, what, func() ([]ashlar.TargetSession, error) { return conn.AllTargetSessions(ctx) })
+			e = weakening.SourceChange(targets, selects, what, func() ([]report.TargetSession, error) { return conn.AllTargetSessions(ctx) })
 		}
 		return err
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewTarget returns `ashlar target`.
@@ -100,7 +101,7 @@ func (c Targets) await(ctx context.Context) error {
 }
 
 // AllSessions returns the iSCSI sessions of all gateways.
-func (c Targets) AllSessions(ctx context.Context) ([]ashlar.TargetSession, error) {
+func (c Targets) AllSessions(ctx context.Context) ([]report.TargetSession, error) {
 	return c.AllTargetSessions(ctx)
 }
 
@@ -120,7 +121,7 @@ func OnTargets(ctx context.Context, inv *command.Invocation, fn func(context.Con
 			if !inv.Asks() { // a command that fences a host must not wait for the gateways
 				d = d.WithoutNotices()
 			}
-			return inv.Confirm(append(e, d.Effects(func() ([]ashlar.TargetSession, error) { return s.AllSessions(ctx) })...))
+			return inv.Confirm(append(e, d.Effects(func() ([]report.TargetSession, error) { return s.AllSessions(ctx) })...))
 		}
 		return targetHint(fn(ctx, s))
 	})

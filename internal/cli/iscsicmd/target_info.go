@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func newTargetInfoCmd(inv *command.Invocation) *cobra.Command {
@@ -48,7 +49,7 @@ type TargetInfo struct {
 	admin.Target
 	Portals  []string               `json:"portals"` // where initiators find it
 	Units    []unitInfo             `json:"luns"`
-	Sessions []ashlar.TargetSession `json:"sessions"`
+	Sessions []report.TargetSession `json:"sessions"`
 }
 
 func runTargetInfo(ctx context.Context, inv *command.Invocation, name string) error {
@@ -79,7 +80,7 @@ func DescribeTarget(ctx context.Context, c Targets, name string) (*TargetInfo, e
 	if err != nil {
 		return nil, err
 	}
-	info := &TargetInfo{Target: *t, Units: []unitInfo{}, Sessions: []ashlar.TargetSession{}}
+	info := &TargetInfo{Target: *t, Units: []unitInfo{}, Sessions: []report.TargetSession{}}
 	for _, l := range t.LUNs {
 		u := unitInfo{LUN: l}
 		uuid := ""

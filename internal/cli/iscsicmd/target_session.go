@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func newTargetSessionCmd(inv *command.Invocation) *cobra.Command {
@@ -52,8 +53,8 @@ and written.
 }
 
 // sessionsOf lists the iSCSI sessions of a target, or with no name of all.
-func sessionsOf(ctx context.Context, s Targets, name []string) ([]ashlar.TargetSession, error) {
-	out := []ashlar.TargetSession{}
+func sessionsOf(ctx context.Context, s Targets, name []string) ([]report.TargetSession, error) {
+	out := []report.TargetSession{}
 	all, err := s.TargetSessions(ctx)
 	if err != nil || len(name) == 0 {
 		return append(out, all...), err
@@ -75,7 +76,7 @@ func sessionsOf(ctx context.Context, s Targets, name []string) ([]ashlar.TargetS
 }
 
 // PrintSessions prints the table of iSCSI sessions.
-func PrintSessions(inv *command.Invocation, in []ashlar.TargetSession) {
+func PrintSessions(inv *command.Invocation, in []report.TargetSession) {
 	t := table.New("session", "target", "initiator", "from", "since", "read", "written", "portal")
 	for _, s := range in {
 		from, to, read, written := "", "", uint64(0), uint64(0)

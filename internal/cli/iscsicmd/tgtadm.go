@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // tgtCluster is the cluster as the commands of tgt see it.
@@ -24,11 +25,11 @@ type tgtCluster struct{ Targets }
 
 func (c tgtCluster) Cluster() ashlar.ClusterID { return c.Client.Cluster() }
 
-func (c tgtCluster) Sessions(ctx context.Context) ([]ashlar.TargetSession, error) {
+func (c tgtCluster) Sessions(ctx context.Context) ([]report.TargetSession, error) {
 	return c.TargetSessions(ctx)
 }
 
-func (c tgtCluster) EndSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
+func (c tgtCluster) EndSession(ctx context.Context, s report.TargetSession, connection uint16, all bool) error {
 	return c.EndTargetSession(ctx, s, connection, all)
 }
 

@@ -11,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 type keyOptions struct {
@@ -172,7 +172,7 @@ func completeImagePools(inv *command.Invocation) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) (pools []string, _ cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
 		defer cancel()
-		_ = inv.WithStatus(ctx, func(st *ashlar.Status) error { // nothing is offered then
+		_ = inv.WithStatus(ctx, func(st *report.Status) error { // nothing is offered then
 			for _, i := range st.Images {
 				pools = append(pools, i.Pool)
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/siteconfig"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewPool returns `ashlar pool`.
@@ -52,7 +53,7 @@ disk space that the tier saves, and the data that is due for encoding.
   ashlar pool list -json`,
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *ashlar.Status) error {
+			return inv.WithStatus(c.Context(), func(st *report.Status) error {
 				if inv.JSON {
 					return command.PrintJSON(inv.Out, st.Pools)
 				}
@@ -64,7 +65,7 @@ disk space that the tier saves, and the data that is due for encoding.
 }
 
 // PrintPools prints a table of pools. It has columns for tiers only if there are some.
-func PrintPools(inv *command.Invocation, ps []ashlar.PoolStatus, tiers []ashlar.TierStatus) {
+func PrintPools(inv *command.Invocation, ps []report.PoolStatus, tiers []report.TierStatus) {
 	columns := []string{"pool", "copies", "write-min", "domain", "labels", "groups", "repair-after", "repair-bandwidth", "usable", "free", "used"}
 	if len(tiers) > 0 {
 		columns = append(columns, "tier", "encoded", "saved", "backlog")
@@ -79,7 +80,7 @@ func PrintPools(inv *command.Invocation, ps []ashlar.PoolStatus, tiers []ashlar.
 			table.Ref(table.Pool, p.Name), p.Replicas, p.WriteMin, p.Domain, strings.Join(p.Labels, ","), p.Groups,
 			time.Duration(p.Repair.After * float64(time.Second)), table.Rate(p.Repair.Limit), usable, free, used,
 		}
-		if i := slices.IndexFunc(tiers, func(t ashlar.TierStatus) bool { return t.Pool == p.Name }); i >= 0 {
+		if i := slices.IndexFunc(tiers, func(t report.TierStatus) bool { return t.Pool == p.Name }); i >= 0 {
 			row = append(row, tiers[i].Code, table.Size(tiers[i].ColdBytes), table.Size(tiers[i].SavedBytes), table.Size(tiers[i].BacklogBytes))
 		} else if len(tiers) > 0 {
 			row = append(row, "-", "-", "-", "-")
@@ -90,7 +91,7 @@ func PrintPools(inv *command.Invocation, ps []ashlar.PoolStatus, tiers []ashlar.
 }
 
 // PrintCapacity prints the usable capacity of a pool and its forecast, if the leader knows them.
-func PrintCapacity(inv *command.Invocation, p *ashlar.PoolStatus) {
+func PrintCapacity(inv *command.Invocation, p *report.PoolStatus) {
 	if c := p.Capacity; c != nil {
 		inv.Sayf("Usable capacity of pool %s: %s free of %s; %s", p.Name, config.FormatSize(c.Free), config.FormatSize(c.Total), c.Outlook())
 	}
@@ -112,29 +113,29 @@ its placement groups.
 }
 
 func runPoolInfo(ctx context.Context, inv *command.Invocation, name string) error {
-	return inv.WithStatus(ctx, func(st *ashlar.Status) error {
+	return inv.WithStatus(ctx, func(st *report.Status) error {
 		for _, p := range st.Pools {
 			if p.Name != name {
 				continue
 			}
-			in := []ashlar.GroupStatus{}
+			in := []report.GroupStatus{}
 			for _, gr := range st.Groups {
 				if gr.Pool == name {
 					in = append(in, gr)
 				}
 			}
-			var tier *ashlar.TierStatus
+			var tier *report.TierStatus
 			if t, err := admin.FindTier(st, name); err == nil {
 				tier = &t
 			}
 			if inv.JSON {
 				return command.PrintJSON(inv.Out, struct {
-					ashlar.PoolStatus
-					Tier *ashlar.TierStatus   `json:"tier,omitempty"`
-					In   []ashlar.GroupStatus `json:"placement_groups"`
+					report.PoolStatus
+					Tier *report.TierStatus   `json:"tier,omitempty"`
+					In   []report.GroupStatus `json:"placement_groups"`
 				}{p, tier, in})
 			}
-			PrintPools(inv, []ashlar.PoolStatus{p}, nil)
+			PrintPools(inv, []report.PoolStatus{p}, nil)
 			inv.Sayf("\nRepair: %s", clustercmd.RepairLine(p.Repair))
 			PrintCapacity(inv, &p)
 			if tier != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func newPoolAssignCmd(inv *command.Invocation) *cobra.Command {
@@ -91,9 +92,9 @@ func assignPool(ctx context.Context, inv *command.Invocation, arg, pool string) 
 }
 
 // lacksDisks reports whether a pool has no placement groups, and no disk has its labels.
-func lacksDisks(st *ashlar.Status, pool string) bool {
-	i := slices.IndexFunc(st.Pools, func(p ashlar.PoolStatus) bool { return p.Name == pool && p.Groups == 0 })
-	return i >= 0 && !slices.ContainsFunc(st.Disks, func(d ashlar.DiskStatus) bool {
+func lacksDisks(st *report.Status, pool string) bool {
+	i := slices.IndexFunc(st.Pools, func(p report.PoolStatus) bool { return p.Name == pool && p.Groups == 0 })
+	return i >= 0 && !slices.ContainsFunc(st.Disks, func(d report.DiskStatus) bool {
 		return !slices.ContainsFunc(st.Pools[i].Labels, func(label string) bool { return !slices.Contains(d.Labels, label) })
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewTier returns `ashlar tier`.
@@ -141,14 +142,14 @@ func runTierSet(ctx context.Context, inv *command.Invocation, conn *admin.Conn, 
 }
 
 // PoolNames returns the names of the pools.
-func PoolNames(st *ashlar.Status) (names []string) {
+func PoolNames(st *report.Status) (names []string) {
 	for _, p := range st.Pools {
 		names = append(names, p.Name)
 	}
 	return names
 }
 
-func tierPoolNames(st *ashlar.Status) (names []string) {
+func tierPoolNames(st *report.Status) (names []string) {
 	for _, t := range st.Tiers {
 		names = append(names, t.Pool)
 	}
@@ -159,7 +160,7 @@ func tierPoolNames(st *ashlar.Status) (names []string) {
 type tierWork struct {
 	start func(*admin.Conn, context.Context, string) error
 	wait  func(*admin.Conn, context.Context, string, admin.TierProgress) error
-	left  func(ashlar.TierStatus) uint64 // the bytes that remain
+	left  func(report.TierStatus) uint64 // the bytes that remain
 	doing string                         // the work, with a place for the pool's name
 	done  string                         // its result, likewise
 }
@@ -167,7 +168,7 @@ type tierWork struct {
 func newTierFlushCmd(inv *command.Invocation) *cobra.Command {
 	return tierWork{
 		start: (*admin.Conn).FlushTier, wait: (*admin.Conn).WaitTierFlushed,
-		left:  func(t ashlar.TierStatus) uint64 { return t.BacklogBytes },
+		left:  func(t report.TierStatus) uint64 { return t.BacklogBytes },
 		doing: "encoding the data of pool %s", done: "flushed pool %s to its cold tier",
 	}.attach(inv, &cobra.Command{
 		Use: "flush POOL", Short: "encode a pool's data now, regardless of its age",
@@ -183,7 +184,7 @@ disks can take shards. With --wait, the command reports such a pause.`,
 func newTierOffCmd(inv *command.Invocation) *cobra.Command {
 	return tierWork{
 		start: (*admin.Conn).RemoveTier, wait: (*admin.Conn).WaitTierRemoved,
-		left:  func(t ashlar.TierStatus) uint64 { return t.ColdBytes },
+		left:  func(t report.TierStatus) uint64 { return t.ColdBytes },
 		doing: "returning the encoded data of pool %s to its replicas", done: "removed the cold tier of pool %s",
 	}.attach(inv, &cobra.Command{
 		Use: "off POOL", Short: "return a pool's encoded data to replicas, and remove the tier",
@@ -237,7 +238,7 @@ func (w tierWork) await(ctx context.Context, inv *command.Invocation, conn *admi
 	var most, left uint64
 	var paused string
 	ran, warned := time.Now(), map[string]bool{}
-	err := w.wait(conn, ctx, pool, func(t ashlar.TierStatus) {
+	err := w.wait(conn, ctx, pool, func(t report.TierStatus) {
 		left, paused = w.left(t), t.Paused
 		most = max(most, left)
 		b.Set(most-left, most)

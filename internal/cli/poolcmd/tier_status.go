@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func newTierStatusCmd(inv *command.Invocation) *cobra.Command {
@@ -36,12 +37,12 @@ encoded until you run "ashlar tier set".
   ashlar tier status default`,
 		Args: command.Args(0, 1), ValidArgsFunction: inv.CompleteFirstFromStatus(tierPoolNames),
 		RunE: func(c *cobra.Command, a []string) error {
-			return inv.WithStatus(c.Context(), func(st *ashlar.Status) error {
+			return inv.WithStatus(c.Context(), func(st *report.Status) error {
 				if len(a) > 0 {
 					return showTier(inv, st, a[0])
 				}
 				if inv.JSON {
-					return command.PrintJSON(inv.Out, append([]ashlar.TierStatus{}, st.Tiers...))
+					return command.PrintJSON(inv.Out, append([]report.TierStatus{}, st.Tiers...))
 				}
 				PrintTiers(inv, st.Tiers)
 				return nil
@@ -50,7 +51,7 @@ encoded until you run "ashlar tier set".
 	}
 }
 
-func showTier(inv *command.Invocation, st *ashlar.Status, pool string) error {
+func showTier(inv *command.Invocation, st *report.Status, pool string) error {
 	t, err := admin.FindTier(st, pool)
 	if err != nil {
 		return err
@@ -62,8 +63,8 @@ func showTier(inv *command.Invocation, st *ashlar.Status, pool string) error {
 	return nil
 }
 
-func printTierDetails(inv *command.Invocation, t ashlar.TierStatus) {
-	PrintTiers(inv, []ashlar.TierStatus{t})
+func printTierDetails(inv *command.Invocation, t report.TierStatus) {
+	PrintTiers(inv, []report.TierStatus{t})
 	inv.Sayf("")
 	printTierLayout(inv, t)
 	inv.Sayf("Shard sets:  %s", shardSetSummary(t.Sets))
@@ -73,7 +74,7 @@ func printTierDetails(inv *command.Invocation, t ashlar.TierStatus) {
 }
 
 // PrintTiers prints a table of tiers, and below it their pauses and rebuilds.
-func PrintTiers(inv *command.Invocation, tiers []ashlar.TierStatus) {
+func PrintTiers(inv *command.Invocation, tiers []report.TierStatus) {
 	out := table.New("pool", "code", "state", "replicated", "encoded", "stored", "saved", "backlog", "free")
 	for _, t := range tiers {
 		out.Add(table.Ref(table.Pool, t.Pool), t.Code, tierState(t), table.Size(t.HotBytes), table.Size(t.ColdBytes),
@@ -93,7 +94,7 @@ func PrintTiers(inv *command.Invocation, tiers []ashlar.TierStatus) {
 	}
 }
 
-func tierState(t ashlar.TierStatus) table.Cell {
+func tierState(t report.TierStatus) table.Cell {
 	switch {
 	case t.Sets.Unavailable > 0:
 		return table.State(table.Bad, t.State+", unavailable")
@@ -108,7 +109,7 @@ func tierState(t ashlar.TierStatus) table.Cell {
 }
 
 // printTierLayout prints a tier's settings, and what follows from them.
-func printTierLayout(inv *command.Invocation, t ashlar.TierStatus) {
+func printTierLayout(inv *command.Invocation, t report.TierStatus) {
 	settings := admin.TierOptionsOf(t)
 	if settings.Code == (admin.TierCode{}) {
 		inv.Sayf("Settings:    none; run `ashlar tier set %s --code CODE` to resume encoding", t.Pool)
@@ -137,7 +138,7 @@ func printTierLayout(inv *command.Invocation, t ashlar.TierStatus) {
 	inv.Sayf("Capacity:    %s usable, %s free", config.FormatSize(t.UsableBytes), config.FormatSize(t.FreeBytes))
 }
 
-func tierTolerance(t ashlar.TierStatus) string {
+func tierTolerance(t report.TierStatus) string {
 	switch {
 	case t.SurvivesDrives == 0:
 		return "no further failure"
@@ -148,7 +149,7 @@ func tierTolerance(t ashlar.TierStatus) string {
 }
 
 // shardSetSummary counts shard sets by state: "14 open, 2 degraded".
-func shardSetSummary(sets ashlar.ShardSetCounts) string {
+func shardSetSummary(sets report.ShardSetCounts) string {
 	var parts []string
 	for _, s := range []struct {
 		count int

@@ -23,6 +23,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // DefaultTimeout is how long status waits for a leader: an election, and
@@ -108,7 +109,7 @@ func runStatus(ctx context.Context, inv *command.Invocation, o statusOptions) er
 }
 
 // statusOrWait gets the status, after waiting for full redundancy if asked.
-func statusOrWait(ctx context.Context, inv *command.Invocation, a *admin.Conn, o statusOptions) (*ashlar.Status, error) {
+func statusOrWait(ctx context.Context, inv *command.Invocation, a *admin.Conn, o statusOptions) (*report.Status, error) {
 	if !o.wait {
 		limit := DefaultTimeout
 		if o.timeout > 0 {
@@ -126,9 +127,9 @@ func statusOrWait(ctx context.Context, inv *command.Invocation, a *admin.Conn, o
 	b := command.NewBar(inv, "replicating", 0, true)
 	var most uint64
 	groupsDue := firstGroupsWait(o.timeout)
-	st, err := a.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
+	st, err := a.WaitStatus(ctx, func(st *report.Status) (bool, error) {
 		left, groups := clustercmd.ToSync(st)
-		work := ashlar.Repair{Groups: groups}
+		work := report.Repair{Groups: groups}
 		for _, t := range st.Tiers {
 			left, work.ShardSets = left+t.RebuildBytes, work.ShardSets+t.Sets.Rebuilding
 		}
@@ -167,7 +168,7 @@ func firstGroupsWait(timeout time.Duration) func(now time.Time) bool {
 }
 
 // awaited says what keeps redundancy from being full; st is nil if nobody said.
-func awaited(st *ashlar.Status) string {
+func awaited(st *report.Status) string {
 	if st == nil {
 		return "no leader has responded"
 	}
@@ -237,7 +238,7 @@ func printStatus(inv *command.Invocation, r *health.Report, groups bool) {
 	poolcmd.PrintPools(inv, st.Pools, st.Tiers)
 	for _, p := range st.Pools {
 		if p.Repair.Active() || p.Repair.Paused {
-			inv.Sayf("%s in %s: %s", cmp.Or(p.Repair.Reason, ashlar.RepairRestore), p.Name, clustercmd.RepairLine(p.Repair))
+			inv.Sayf("%s in %s: %s", cmp.Or(p.Repair.Reason, report.RepairRestore), p.Name, clustercmd.RepairLine(p.Repair))
 		}
 	}
 	if len(st.Tiers) > 0 {
@@ -271,9 +272,9 @@ func printStatus(inv *command.Invocation, r *health.Report, groups bool) {
 	}
 }
 
-func printMasters(inv *command.Invocation, st *ashlar.Status) {
+func printMasters(inv *command.Invocation, st *report.Status) {
 	t := table.New("name", "address", "role", "state", "behind")
-	masters := slices.SortedFunc(slices.Values(st.Masters), func(a, b ashlar.MasterStatus) int { return config.CompareNames(a.Name, b.Name) })
+	masters := slices.SortedFunc(slices.Values(st.Masters), func(a, b report.MasterStatus) int { return config.CompareNames(a.Name, b.Name) })
 	for _, m := range masters {
 		role := "follower"
 		switch {

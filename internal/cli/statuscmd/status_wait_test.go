@@ -5,23 +5,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestStatusWaitSaysWhatItWaitedFor(t *testing.T) {
-	lacking := &ashlar.Status{
-		Groups:   []ashlar.GroupStatus{{State: "degraded", Members: []ashlar.MemberStatus{{State: "syncing", Left: 3 << 20}}}, {State: "ok"}},
-		Problems: []ashlar.Risk{{What: "1 of 2 placement groups lack a copy"}},
+	lacking := &report.Status{
+		Groups:   []report.GroupStatus{{State: "degraded", Members: []report.MemberStatus{{State: "syncing", Left: 3 << 20}}}, {State: "ok"}},
+		Problems: []report.Risk{{What: "1 of 2 placement groups lack a copy"}},
 	}
-	damaged := &ashlar.Status{Groups: []ashlar.GroupStatus{{State: "ok"}}, Problems: []ashlar.Risk{{What: "disk 1 has 2 damaged blocks"}}}
+	damaged := &report.Status{Groups: []report.GroupStatus{{State: "ok"}}, Problems: []report.Risk{{What: "disk 1 has 2 damaged blocks"}}}
 	for _, c := range []struct {
-		st   *ashlar.Status
+		st   *report.Status
 		want string
 	}{
 		{nil, "no leader has responded"},
 		{lacking, "1 placement groups are still missing a replica, with about 3 MiB left to copy"},
 		{damaged, "disk 1 has 2 damaged blocks"},
-		{&ashlar.Status{}, "some nodes have not reported to the leader yet"},
+		{&report.Status{}, "some nodes have not reported to the leader yet"},
 	} {
 		if got := awaited(c.st); !strings.HasPrefix(got, c.want) {
 			t.Errorf("it says %q, want %q", got, c.want)

@@ -15,11 +15,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/usage"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // UsageViews lists the ways in which `ashlar usage` can group the used space.
 var UsageViews = []string{
-	string(ashlar.UsageByDirectory), string(ashlar.UsageByOwner), string(ashlar.UsageByImage), string(ashlar.UsageBySnapshot), string(ashlar.UsageByTrash),
+	string(report.UsageByDirectory), string(report.UsageByOwner), string(report.UsageByImage), string(report.UsageBySnapshot), string(report.UsageByTrash),
 }
 
 type usageOptions struct {
@@ -62,14 +63,14 @@ measured again in the background. It needs an administrator's key.
 	return c
 }
 
-func (o usageOptions) query(inv *command.Invocation, a []string) (ashlar.UsageQuery, error) {
+func (o usageOptions) query(inv *command.Invocation, a []string) (report.UsageQuery, error) {
 	by := strings.ToLower(o.by)
-	q := ashlar.UsageQuery{By: ashlar.UsageView(by), Pool: o.pool, Limit: o.limit}
+	q := report.UsageQuery{By: report.UsageView(by), Pool: o.pool, Limit: o.limit}
 	switch {
 	case !slices.Contains(UsageViews, by):
 		return q, cmderr.Usagef("invalid --by %q: must be one of %s", o.by, strings.Join(UsageViews, ", "))
-	case o.limit < 1 || o.limit > ashlar.UsageEntriesMax:
-		return q, cmderr.Usagef("invalid --limit %d: must be between 1 and %d", o.limit, ashlar.UsageEntriesMax)
+	case o.limit < 1 || o.limit > report.UsageEntriesMax:
+		return q, cmderr.Usagef("invalid --limit %d: must be between 1 and %d", o.limit, report.UsageEntriesMax)
 	case len(a) == 0:
 		return q, nil
 	case config.ValidName(a[0]):
@@ -93,7 +94,7 @@ func runUsage(ctx context.Context, inv *command.Invocation, o usageOptions, a []
 		return err
 	}
 	return inv.Admin(func(conn *admin.Conn) error {
-		var u *ashlar.Usage
+		var u *report.Usage
 		if o.refresh {
 			b := command.NewBar(inv, "measuring", 100, false)
 			u, err = conn.MeasureUsage(ctx, q, func(percent int) { b.Set(uint64(percent), 100) })

@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/imagecmd"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // whyNouns are what can be asked about beside a path; each takes one name.
@@ -141,7 +142,7 @@ func whyImage(ctx context.Context, w *why, name string) error {
 }
 
 // explain sends a query, together with the losses of --if-lost.
-func (w *why) explain(ctx context.Context, q admin.ExplainQuery) (e *ashlar.Explanation, err error) {
+func (w *why) explain(ctx context.Context, q admin.ExplainQuery) (e *report.Explanation, err error) {
 	q.LostNodes, q.LostDisks = w.q.LostNodes, w.q.LostDisks
 	err = w.inv.Admin(func(a *admin.Conn) error {
 		e, err = a.Explain(ctx, q)
@@ -227,7 +228,7 @@ type fileWhy struct {
 	ChunkSize uint32       `json:"chunk_size"`
 	Width     int          `json:"stripe_width"`
 	Ranges    []rangeWhy   `json:"ranges"` // by placement group
-	*ashlar.Explanation
+	*report.Explanation
 }
 
 // typeWords are what files are called.
@@ -263,7 +264,7 @@ func whyPath(ctx context.Context, w *why, arg string) error {
 func (w *why) file(ctx context.Context, name string, info *client.Info) (err error) {
 	f := &fileWhy{
 		Path: ashlar.Name(name), Inode: info.Attr.Inode, Type: typeWords[info.Attr.Type], Size: info.Attr.Size, Layer: uint64(info.Layer),
-		Gen: uint64(info.Gen), ChunkSize: info.Layout.ChunkSize, Ranges: rangesOf(info), Explanation: &ashlar.Explanation{},
+		Gen: uint64(info.Gen), ChunkSize: info.Layout.ChunkSize, Ranges: rangesOf(info), Explanation: &report.Explanation{},
 	}
 	for _, s := range info.Layout.Segments {
 		f.Width = max(f.Width, len(s.Groups))

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/clustercmd"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // notableMax is how many placement groups are told about without --groups.
@@ -49,22 +50,22 @@ func shorten(s string) string {
 }
 
 // notable tells whether a group is to be told about unasked.
-func notable(gr *ashlar.GroupWhy) bool {
+func notable(gr *report.GroupWhy) bool {
 	return gr.State != "ok" || len(gr.Moves) > 0 || gr.IfLosesAll || gr.IfLost == "unavailable" || gr.IfLost == "read-only"
 }
 
-func (w *why) printGroups(e *ashlar.Explanation) {
+func (w *why) printGroups(e *report.Explanation) {
 	defer w.printTiers(e)
 	if len(e.Groups) == 0 {
 		w.inv.Sayf("no placement groups")
 		return
 	}
 	gs := slices.Clone(e.Groups)
-	slices.SortStableFunc(gs, func(a, b ashlar.GroupWhy) int {
+	slices.SortStableFunc(gs, func(a, b report.GroupWhy) int {
 		return slices.Index(clustercmd.StateOrder, a.State) - slices.Index(clustercmd.StateOrder, b.State)
 	})
 	if len(gs) > 1 {
-		plain := make([]ashlar.GroupStatus, len(gs))
+		plain := make([]report.GroupStatus, len(gs))
 		for i := range gs {
 			plain[i] = gs[i].GroupStatus
 		}
@@ -88,7 +89,7 @@ func (w *why) printGroups(e *ashlar.Explanation) {
 }
 
 // sentence says what the state of a group means.
-func sentence(gr *ashlar.GroupWhy) string {
+func sentence(gr *report.GroupWhy) string {
 	inSync := 0
 	for _, m := range gr.Members {
 		if m.Alive && m.State == ashlar.InSync.String() {
@@ -118,7 +119,7 @@ func sentence(gr *ashlar.GroupWhy) string {
 	return ""
 }
 
-func (w *why) printGroup(e *ashlar.Explanation, gr *ashlar.GroupWhy) {
+func (w *why) printGroup(e *report.Explanation, gr *report.GroupWhy) {
 	inv := w.inv
 	inv.Sayf("placement group %d of pool %s is %s: %s (epoch %d%s)", gr.ID, gr.Pool, gr.State, sentence(gr), gr.Epoch, bytesOf(gr))
 	if gr.LastCopy {
@@ -154,30 +155,30 @@ func (w *why) printGroup(e *ashlar.Explanation, gr *ashlar.GroupWhy) {
 	}
 }
 
-func bytesOf(gr *ashlar.GroupWhy) string {
+func bytesOf(gr *report.GroupWhy) string {
 	if gr.Bytes == 0 {
 		return ""
 	}
 	return ", about " + config.FormatSize(gr.Bytes) + " on each disk"
 }
 
-func nodeOf(e *ashlar.Explanation, name string) *ashlar.NodeStatus {
-	i := slices.IndexFunc(e.Nodes, func(n ashlar.NodeStatus) bool { return n.Name == name })
+func nodeOf(e *report.Explanation, name string) *report.NodeStatus {
+	i := slices.IndexFunc(e.Nodes, func(n report.NodeStatus) bool { return n.Name == name })
 	if i < 0 {
 		return nil
 	}
 	return &e.Nodes[i]
 }
 
-func diskIn(e *ashlar.Explanation, id uint32) *ashlar.DiskStatus {
-	i := slices.IndexFunc(e.Disks, func(d ashlar.DiskStatus) bool { return d.ID == id })
+func diskIn(e *report.Explanation, id uint32) *report.DiskStatus {
+	i := slices.IndexFunc(e.Disks, func(d report.DiskStatus) bool { return d.ID == id })
 	if i < 0 {
 		return nil
 	}
 	return &e.Disks[i]
 }
 
-func moveLine(m *ashlar.MoveWhy) string {
+func moveLine(m *report.MoveWhy) string {
 	s := m.What + " (" + m.Why + "): " + m.Text
 	if m.Left > 0 {
 		s += ", " + config.FormatSize(m.Left) + " left"
@@ -186,7 +187,7 @@ func moveLine(m *ashlar.MoveWhy) string {
 }
 
 // ifLost says what would become of one group.
-func ifLost(gr *ashlar.GroupWhy) string {
+func ifLost(gr *report.GroupWhy) string {
 	switch {
 	case gr.IfLost == "":
 		return ""
@@ -205,7 +206,7 @@ func ifLost(gr *ashlar.GroupWhy) string {
 }
 
 // printLeft sums up what is to be copied.
-func (w *why) printLeft(e *ashlar.Explanation) {
+func (w *why) printLeft(e *report.Explanation) {
 	left, n := uint64(0), 0
 	for _, gr := range e.Groups {
 		for _, m := range gr.Moves {
@@ -244,7 +245,7 @@ var diskWords = map[string]string{
 	"failed":   "is no longer used",
 }
 
-func (w *why) printDisk(e *ashlar.Explanation, d *ashlar.DiskStatus) {
+func (w *why) printDisk(e *report.Explanation, d *report.DiskStatus) {
 	inv := w.inv
 	inv.Sayf("disk %d (%s on %s) is %s: it %s", d.ID, d.Path, command.OrWord(d.Node, "no node"), d.State, diskWords[d.State])
 	if d.Drained != "" {
@@ -294,7 +295,7 @@ func (w *why) printDisk(e *ashlar.Explanation, d *ashlar.DiskStatus) {
 	}
 }
 
-func (w *why) printNode(e *ashlar.Explanation, name string) {
+func (w *why) printNode(e *report.Explanation, name string) {
 	n := nodeOf(e, name)
 	if n == nil {
 		return
@@ -315,7 +316,7 @@ func (w *why) printNode(e *ashlar.Explanation, name string) {
 }
 
 // damageIfLost names the remaining disks whose damage the lost disks may be needed to repair.
-func damageIfLost(e *ashlar.Explanation) (lines []string) {
+func damageIfLost(e *report.Explanation) (lines []string) {
 	for _, id := range e.Lost.DamagedDisks {
 		name := fmt.Sprintf("disk %d", id)
 		if d := diskIn(e, id); d != nil {
@@ -327,7 +328,7 @@ func damageIfLost(e *ashlar.Explanation) (lines []string) {
 }
 
 // printLost says what would become of everything asked about.
-func (w *why) printLost(e *ashlar.Explanation) {
+func (w *why) printLost(e *report.Explanation) {
 	l := e.Lost
 	if l == nil {
 		return

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // counted is a number with the words that follow it.
@@ -15,7 +15,7 @@ type counted struct {
 }
 
 // poolcmd.PrintTiers describes the shard sets of an explanation.
-func (w *why) printTiers(e *ashlar.Explanation) {
+func (w *why) printTiers(e *report.Explanation) {
 	for _, t := range e.Tiers {
 		var states []string
 		all := 0
@@ -40,7 +40,7 @@ func (w *why) printTiers(e *ashlar.Explanation) {
 }
 
 // shardsIfLost says what an assumed loss would do to the shard sets.
-func shardsIfLost(e *ashlar.Explanation) (lines []string) {
+func shardsIfLost(e *report.Explanation) (lines []string) {
 	for _, t := range e.Tiers {
 		for _, c := range []counted{
 			{t.Lost.Gone, "would have too few intact shards: data would be lost"},

@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/volumecmd"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewTrash returns `ashlar trash`.
@@ -100,7 +101,7 @@ func (s *trashSelection) parseTimes() (err error) {
 func completeTrashVolumes(inv *command.Invocation) cobra.CompletionFunc {
 	return func(c *cobra.Command, a []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 		if len(a) == 0 {
-			_ = inv.WithStatus(c.Context(), func(st *ashlar.Status) error { // without a cluster there is nothing to offer
+			_ = inv.WithStatus(c.Context(), func(st *report.Status) error { // without a cluster there is nothing to offer
 				for _, v := range st.Volumes {
 					names = append(names, v.Name)
 				}

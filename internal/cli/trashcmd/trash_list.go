@@ -7,20 +7,20 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // trashRow is the trash of a volume, or without Volume the trash of a pool's images.
 type trashRow struct {
 	Volume string `json:"volume,omitempty"`
 	Pool   string `json:"pool"`
-	ashlar.TrashStatus
+	report.TrashStatus
 }
 
 func (r *trashRow) name() string {
@@ -31,7 +31,7 @@ func (r *trashRow) name() string {
 }
 
 // TrashRows returns the state of the trash of each volume and of each pool's images.
-func TrashRows(st *ashlar.Status) []trashRow {
+func TrashRows(st *report.Status) []trashRow {
 	rows := []trashRow{}
 	for _, v := range st.Volumes {
 		rows = append(rows, trashRow{v.Name, v.Pool, v.Trash})
@@ -70,7 +70,7 @@ size is the sum of the file sizes, including holes.
   ashlar trash status -json`,
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *ashlar.Status) error {
+			return inv.WithStatus(c.Context(), func(st *report.Status) error {
 				if inv.JSON {
 					return command.PrintJSON(inv.Out, TrashRows(st))
 				}

@@ -9,12 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NewUpgrade returns `ashlar upgrade`.
@@ -53,7 +53,7 @@ func runUpgradeStatus(ctx context.Context, inv *command.Invocation, a *admin.Con
 		if err != nil {
 			return err
 		}
-		u = &ashlar.UpgradeStatus{Releases: map[string]string{}}
+		u = &report.UpgradeStatus{Releases: map[string]string{}}
 		for _, n := range nodes {
 			if u.Releases[n.Name] = cmp.Or(n.Release, "unknown"); n.Release == "" || strings.HasPrefix(n.Release, "before") {
 				u.Outdated = append(u.Outdated, n.Name)
@@ -62,9 +62,9 @@ func runUpgradeStatus(ctx context.Context, inv *command.Invocation, a *admin.Con
 	}
 	if inv.JSON {
 		return command.PrintJSON(inv.Out, struct {
-			*ashlar.UpgradeStatus
-			Clients []ashlar.SessionState `json:"clients"`
-		}{u, append([]ashlar.SessionState{}, st.Sessions...)})
+			*report.UpgradeStatus
+			Clients []report.SessionState `json:"clients"`
+		}{u, append([]report.SessionState{}, st.Sessions...)})
 	}
 	t := table.New("kind", "name", "release")
 	for _, name := range slices.SortedFunc(maps.Keys(u.Releases), config.CompareNames) {

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // layoutHelp explains the layout flags that "volume create" and "volume set" share.
@@ -56,7 +57,7 @@ for new files. "ashlar volume create --help" explains these settings.
   ashlar volume list -json`,
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *ashlar.Status) error {
+			return inv.WithStatus(c.Context(), func(st *report.Status) error {
 				if inv.JSON {
 					return command.PrintJSON(inv.Out, st.Volumes)
 				}
@@ -68,7 +69,7 @@ for new files. "ashlar volume create --help" explains these settings.
 }
 
 // PrintVolumes prints the table of volumes.
-func PrintVolumes(inv *command.Invocation, vs []ashlar.VolumeStatus) {
+func PrintVolumes(inv *command.Invocation, vs []report.VolumeStatus) {
 	t := table.New("volume", "pool", "inodes", "data", "chunk", "width", "unit", "snapdir")
 	for _, v := range vs {
 		t.Add(table.Ref(table.Volume, v.Name), table.Ref(table.Pool, v.Pool), v.Inodes, table.Size(v.Bytes), table.Size(uint64(v.ChunkSize)), v.StripeWidth, table.Size(uint64(v.StripeUnit)),
@@ -95,7 +96,7 @@ func newVolumeInfoCmd(inv *command.Invocation) *cobra.Command {
 				if inv.JSON {
 					return command.PrintJSON(inv.Out, v)
 				}
-				PrintVolumes(inv, []ashlar.VolumeStatus{v})
+				PrintVolumes(inv, []report.VolumeStatus{v})
 				return nil
 			})
 		},
@@ -124,15 +125,15 @@ func (o *volumeOptions) addPolicyFlags(c *cobra.Command) {
 }
 
 // SnapdirValues lists the values of --snapdir.
-var SnapdirValues = []string{string(ashlar.SnapdirHidden), string(ashlar.SnapdirVisible)}
+var SnapdirValues = []string{string(report.SnapdirHidden), string(report.SnapdirVisible)}
 
 func (o *volumeOptions) addSnapdirFlag(inv *command.Invocation, c *cobra.Command) {
 	c.Flags().StringVar(&o.snapdir, "snapdir", "", "whether listings show /.snapshots: hidden or visible"+command.CreateDefault(c, "hidden"))
 	inv.CompleteFlag(c, "snapdir", cobra.FixedCompletions(SnapdirValues, cobra.ShellCompDirectiveNoFileComp))
 }
 
-func (o *volumeOptions) parseSnapdir() (ashlar.Snapdir, error) {
-	s := ashlar.Snapdir(strings.ToLower(o.snapdir))
+func (o *volumeOptions) parseSnapdir() (report.Snapdir, error) {
+	s := report.Snapdir(strings.ToLower(o.snapdir))
 	if s != "" && !s.Valid() {
 		return "", cmderr.Usagef("invalid --snapdir %q: must be hidden or visible", o.snapdir)
 	}
@@ -329,7 +330,7 @@ The space is freed in the background.
 						what += ", and the deletion is permanent because its trash is off"
 					}
 					list := fmt.Sprintf("`ashlar fs ls %s:/`", a[0])
-					if v.Snapdir == ashlar.SnapdirHidden {
+					if v.Snapdir == report.SnapdirHidden {
 						list += " (which omits /.snapshots)"
 					}
 					err = cmderr.NeedsForcef(inuse.WithEffects(err, users), "this would delete the volume with %s; list its contents with %s", what, list)
@@ -340,7 +341,7 @@ The space is freed in the background.
 				inv.Sayf("deleted volume %s", a[0])
 				warnOfVolumeNameUsers(c.Context(), inv, ad, a[0])
 				deleted, _ := ad.DeletedVolumes(c.Context()) // the deletion has succeeded even without this note
-				if slices.ContainsFunc(deleted, func(d ashlar.DeletedVolume) bool { return d.ID == v.ID }) {
+				if slices.ContainsFunc(deleted, func(d report.DeletedVolume) bool { return d.ID == v.ID }) {
 					command.SayInTrash(inv, v.Trash, "--volume "+a[0])
 				}
 				return nil

@@ -327,7 +327,7 @@ func (c *compound) clearForOpen(o *opening) status {
 			return st
 		}
 	}
-	if wire.Share(o.access)&wire.ShareWrite == 0 || c.cur.export.fs.Holds(c.cur.ino) == ashlar.LeaseExclusive {
+	if wire.Share(o.access)&wire.ShareWrite == 0 || c.cur.export.fs.Holds(c.cur.ino) == wire.LeaseExclusive {
 		return ok // an exclusive lease proves that there are none
 	}
 	return c.statusOf(c.tenant.RecallDelegations(c.ctx, c.cur.ino))

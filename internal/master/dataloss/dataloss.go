@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Stage is the next step of a loss.
@@ -37,7 +38,7 @@ const (
 
 // Record is the stored form of a loss.
 type Record struct {
-	ashlar.Loss
+	report.Loss
 	Stage  Stage
 	Cursor []byte // of the search, and then of Stacks
 }
@@ -79,10 +80,10 @@ func Next(tx key.Tx, after uint32) (*Record, error) {
 }
 
 // Begin stores a plan. If an unfinished record has the same plan, it returns that record instead.
-func Begin(tx key.Tx, wall int64, plan *ashlar.Loss) (*Record, error) {
-	r := &Record{Loss: ashlar.Loss{Time: time.Unix(0, wall), Restored: plan.Restored, Disks: slices.Compact(slices.Sorted(slices.Values(plan.Disks)))}}
+func Begin(tx key.Tx, wall int64, plan *report.Loss) (*Record, error) {
+	r := &Record{Loss: report.Loss{Time: time.Unix(0, wall), Restored: plan.Restored, Disks: slices.Compact(slices.Sorted(slices.Values(plan.Disks)))}}
 	for _, g := range plan.Groups {
-		r.Groups = append(r.Groups, ashlar.LostGroup{ID: g.ID, Epoch: g.Epoch, Older: g.Older, Partial: g.Partial})
+		r.Groups = append(r.Groups, report.LostGroup{ID: g.ID, Epoch: g.Epoch, Older: g.Older, Partial: g.Partial})
 	}
 	if _, err := r.check(tx); err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func Begin(tx key.Tx, wall int64, plan *ashlar.Loss) (*Record, error) {
 }
 
 func (r *Record) samePlan(o *Record) bool {
-	return r.Restored == o.Restored && slices.Equal(r.Disks, o.Disks) && slices.EqualFunc(r.Groups, o.Groups, func(a, b ashlar.LostGroup) bool {
+	return r.Restored == o.Restored && slices.Equal(r.Disks, o.Disks) && slices.EqualFunc(r.Groups, o.Groups, func(a, b report.LostGroup) bool {
 		return a.ID == b.ID && a.Epoch == b.Epoch && a.Older == b.Older
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestLostBytesAgreeWithTheLayout(t *testing.T) {
@@ -41,7 +42,7 @@ func TestAGroupIsForgottenOnlyWithItsLoss(t *testing.T) {
 	tx := &metatest.Mem{}
 	for id := range uint32(2) {
 		key.StoreMark(tx, key.LostGroup(ashlar.PGID(id+7)))
-		(&Record{Loss: ashlar.Loss{ID: id + 1, Groups: []ashlar.LostGroup{{ID: ashlar.PGID(id + 7)}}}, Stage: Done}).store(tx)
+		(&Record{Loss: report.Loss{ID: id + 1, Groups: []report.LostGroup{{ID: ashlar.PGID(id + 7)}}}, Stage: Done}).store(tx)
 	}
 	if groups, err := ForgottenGroups(tx); err != nil || len(groups) > 0 {
 		t.Fatalf("before Forget: %v, %v", groups, err)
@@ -57,11 +58,11 @@ func TestAGroupIsForgottenOnlyWithItsLoss(t *testing.T) {
 func TestALongListIsStoredOnceAndReadAndDeletedInPages(t *testing.T) {
 	const files = 2*forgetMax + 5
 	tx := &metatest.Mem{}
-	(&Record{Loss: ashlar.Loss{ID: 1}}).store(tx)
+	(&Record{Loss: report.Loss{ID: 1}}).store(tx)
 	unnamed, named := &wire.AffectedPage{Next: []byte{1}}, &wire.AffectedPage{}
 	for i := range ashlar.Inode(files) {
-		unnamed.Files = append(unnamed.Files, ashlar.AffectedFile{Inode: i, FileName: ashlar.FileName{Type: ashlar.NameNone}})
-		named.Files = append(named.Files, ashlar.AffectedFile{Inode: i, FileName: ashlar.FileName{Type: ashlar.NameImage, Image: fmt.Sprint(i)}})
+		unnamed.Files = append(unnamed.Files, report.AffectedFile{Inode: i, FileName: report.FileName{Type: report.NameNone}})
+		named.Files = append(named.Files, report.AffectedFile{Inode: i, FileName: report.FileName{Type: report.NameImage, Image: fmt.Sprint(i)}})
 	}
 	for _, step := range []struct {
 		cursor []byte

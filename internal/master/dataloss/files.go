@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -41,7 +42,7 @@ func Search(tx key.Tx, groups []ashlar.PGID, cold *ColdFiles, cursor []byte) (*w
 	if err != nil {
 		return nil, err
 	}
-	page.Files = slices.DeleteFunc(page.Files, func(f ashlar.AffectedFile) bool { return f.Type == ashlar.NameNone })
+	page.Files = slices.DeleteFunc(page.Files, func(f report.AffectedFile) bool { return f.Type == report.NameNone })
 	return page, nil
 }
 
@@ -68,7 +69,7 @@ func search(tx key.Tx, fates map[ashlar.PGID]fate, cold *ColdFiles, cursor []byt
 	for _, f := range found {
 		a := &f.Inode.Attr
 		n := bytesByFate(&f.Inode.Object.Layout, a.Size, withUnavailable(fates, cold.groups(f.Inode)))
-		page.Files = append(page.Files, ashlar.AffectedFile{
+		page.Files = append(page.Files, report.AffectedFile{
 			FileName: f.Name, Inode: a.Inode, Size: a.Size, Unavailable: n[unavailable], Lost: n[lost], Outdated: n[outdated],
 		})
 	}
@@ -107,7 +108,7 @@ func bytesByFate(l *ashlar.Layout, size uint64, fates map[ashlar.PGID]fate) (n [
 }
 
 // fileRecord is the stored form of an affected file.
-type fileRecord struct{ *ashlar.AffectedFile }
+type fileRecord struct{ *report.AffectedFile }
 
 func (f fileRecord) Fields(c *wire.Codec) {
 	key.Version(c, 1)
@@ -115,9 +116,9 @@ func (f fileRecord) Fields(c *wire.Codec) {
 }
 
 // addFile stores a name of a file. It replaces the entry that the file had without a name.
-func (r *Record) addFile(tx key.Tx, f *ashlar.AffectedFile) {
+func (r *Record) addFile(tx key.Tx, f *report.AffectedFile) {
 	k := key.LostFile(r.ID, f.Inode, 0)
-	if f.Type != ashlar.NameNone {
+	if f.Type != report.NameNone {
 		if _, ok := tx.Get(k); ok {
 			tx.Delete(k)
 			r.Files--
@@ -150,7 +151,7 @@ func Files(tx key.Tx, id uint32, cursor []byte) (*wire.AffectedPage, error) {
 			page.Next = slices.Clone(k)
 			return false
 		}
-		var f ashlar.AffectedFile
+		var f report.AffectedFile
 		if err = key.Decode(v, fileRecord{&f}); err != nil {
 			err = ashlar.E("read metadata", ashlar.Corrupt, key.String(k), err)
 		}

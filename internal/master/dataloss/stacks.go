@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // StackPage is one step in telling the older replicas of the snapshots that they have missed.
@@ -18,7 +19,7 @@ type StackPage struct {
 
 // ReplicaStacks is the part of a StackPage for one older replica.
 type ReplicaStacks struct {
-	ashlar.LostGroup
+	report.LostGroup
 	Layers []wire.Ancestry
 	// Unmerged is the replica's answer to wire.RestoreStacks. The caller sets it.
 	Unmerged []wire.Stacked

@@ -1,6 +1,9 @@
 package lease
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
 
 // bequest names the session that gets some exclusive leases of another session when that one ends.
 type bequest struct {
@@ -23,7 +26,7 @@ func (t *Table) passOn(s ashlar.SessionID, b bequest) {
 	}
 	for _, ino := range b.inodes {
 		if t.holdsExclusive(s, ino) {
-			t.hold(b.heir, ino, ashlar.LeaseExclusive)
+			t.hold(b.heir, ino, wire.LeaseExclusive)
 		}
 	}
 }
@@ -45,7 +48,7 @@ func (t *Table) holdsExclusive(s ashlar.SessionID, ino ashlar.Inode) bool {
 	if i := t.exclusive[ino]; i != nil {
 		for _, h := range i.held {
 			if h.session == s {
-				return h.mode == ashlar.LeaseExclusive
+				return h.mode == wire.LeaseExclusive
 			}
 		}
 	}

@@ -78,11 +78,11 @@ type inode struct {
 
 type hold struct {
 	session  ashlar.SessionID
-	mode     ashlar.LeaseMode
-	keep     ashlar.LeaseMode // while recalled
-	recall   uint64           // number, 0 for none
-	locks    bool             // the recall asks for nothing but locks of the file,
-	returned bool             // and the session has answered one
+	mode     wire.LeaseMode
+	keep     wire.LeaseMode // while recalled
+	recall   uint64         // number, 0 for none
+	locks    bool           // the recall asks for nothing but locks of the file,
+	returned bool           // and the session has answered one
 }
 
 // holder is what is known of one session.
@@ -128,7 +128,7 @@ func (t *Table) Told(s ashlar.SessionID, leases []wire.HeldLease) {
 	}
 	delete(t.awaited, s)
 	for _, l := range leases {
-		if l.Mode != ashlar.LeaseNone {
+		if l.Mode != wire.LeaseNone {
 			t.hold(s, l.Inode, l.Mode)
 		}
 	}
@@ -162,9 +162,9 @@ func (t *Table) of(s ashlar.SessionID) *holder {
 }
 
 // hold records a lease. t.mu must be held.
-func (t *Table) hold(s ashlar.SessionID, ino ashlar.Inode, m ashlar.LeaseMode) {
+func (t *Table) hold(s ashlar.SessionID, ino ashlar.Inode, m wire.LeaseMode) {
 	i := t.entry(ino)
-	if m == ashlar.LeaseExclusive {
+	if m == wire.LeaseExclusive {
 		t.exclusive[ino] = i
 	}
 	for k := range i.held {
@@ -179,25 +179,25 @@ func (t *Table) hold(s ashlar.SessionID, ino ashlar.Inode, m ashlar.LeaseMode) {
 }
 
 // lower reduces a lease on an inode to at most mode. t.mu must be held.
-func (t *Table) lower(ino ashlar.Inode, h *hold, mode ashlar.LeaseMode) {
+func (t *Table) lower(ino ashlar.Inode, h *hold, mode wire.LeaseMode) {
 	if mode >= h.mode {
 		return
 	}
 	was := h.mode
-	if h.mode = mode; was != ashlar.LeaseExclusive {
+	if h.mode = mode; was != wire.LeaseExclusive {
 		return
 	}
 	t.ended.Add(1)
 	if t.OnExclusiveEnd != nil {
 		t.OnExclusiveEnd(h.session, ino)
 	}
-	if !t.inodes[ino].heldAbove(ashlar.LeaseShared) {
+	if !t.inodes[ino].heldAbove(wire.LeaseShared) {
 		delete(t.exclusive, ino)
 	}
 }
 
 // heldAbove reports whether any session holds a lease that is higher than mode.
-func (i *inode) heldAbove(mode ashlar.LeaseMode) bool {
+func (i *inode) heldAbove(mode wire.LeaseMode) bool {
 	return slices.ContainsFunc(i.held, func(h hold) bool { return h.mode > mode })
 }
 
@@ -215,7 +215,7 @@ func (t *Table) drop(s ashlar.SessionID, ino ashlar.Inode) {
 	for k := range i.held {
 		if i.held[k].session == s {
 			delete(h.recalls, i.held[k].recall)
-			t.lower(ino, &i.held[k], ashlar.LeaseNone)
+			t.lower(ino, &i.held[k], wire.LeaseNone)
 			i.held = append(i.held[:k], i.held[k+1:]...)
 			t.total--
 			break
@@ -234,13 +234,13 @@ func (i *inode) wanted(s ashlar.SessionID) bool {
 
 // Blocked tells whether a session has to wait for others' leases before it
 // does something that leaves them at most keep on these inodes.
-func (t *Table) Blocked(s ashlar.SessionID, inos []ashlar.Inode, keep ashlar.LeaseMode) bool {
+func (t *Table) Blocked(s ashlar.SessionID, inos []ashlar.Inode, keep wire.LeaseMode) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.blocked(s, inos, keep)
 }
 
-func (t *Table) blocked(s ashlar.SessionID, inos []ashlar.Inode, keep ashlar.LeaseMode) bool {
+func (t *Table) blocked(s ashlar.SessionID, inos []ashlar.Inode, keep wire.LeaseMode) bool {
 	if len(inos) == 0 {
 		return false
 	}
@@ -266,7 +266,7 @@ type Wait struct {
 	t    *Table
 	s    ashlar.SessionID
 	inos []ashlar.Inode
-	keep ashlar.LeaseMode
+	keep wire.LeaseMode
 	// locks is what RecallLocks waits for, and asked the numbers of its recalls.
 	locks []Locks
 	asked []uint64
@@ -305,7 +305,7 @@ func (t *Table) MovingOf(recalls []wire.Recall) (out []wire.Moving) {
 
 // Recall asks for the leases that Blocked tells of. Until End no lease is
 // granted on these inodes that would stand in the way again.
-func (t *Table) Recall(s ashlar.SessionID, inos []ashlar.Inode, keep ashlar.LeaseMode) *Wait {
+func (t *Table) Recall(s ashlar.SessionID, inos []ashlar.Inode, keep wire.LeaseMode) *Wait {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w := &Wait{t: t, s: s, inos: append([]ashlar.Inode(nil), inos...), keep: keep}
@@ -329,7 +329,7 @@ func (t *Table) recall(w *Wait, ino ashlar.Inode, i *inode) {
 }
 
 // ask numbers one recall. t.mu must be held.
-func (t *Table) ask(h *hold, ino ashlar.Inode, keep ashlar.LeaseMode) {
+func (t *Table) ask(h *hold, ino ashlar.Inode, keep wire.LeaseMode) {
 	o := t.of(h.session)
 	delete(o.recalls, h.recall)
 	o.number++
@@ -371,7 +371,7 @@ func (t *Table) makeRoom() {
 		i := t.inodes[ino]
 		for k := range i.held {
 			if h := &i.held[k]; h.session == t.asked && h.recall == 0 {
-				t.ask(h, ino, ashlar.LeaseNone)
+				t.ask(h, ino, wire.LeaseNone)
 			}
 		}
 	}
@@ -414,25 +414,25 @@ func (w *Wait) End() {
 
 // Grant gives a session a lease if it can be had now, and returns what it has:
 // perhaps less than is asked for.
-func (t *Table) Grant(s ashlar.SessionID, ino ashlar.Inode, m ashlar.LeaseMode) ashlar.LeaseMode {
+func (t *Table) Grant(s ashlar.SessionID, ino ashlar.Inode, m wire.LeaseMode) wire.LeaseMode {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.awaited[s] {
-		return ashlar.LeaseNone
+		return wire.LeaseNone
 	}
-	have := ashlar.LeaseNone
+	have := wire.LeaseNone
 	if i := t.inodes[ino]; i != nil {
 		for k := range i.held {
 			h := &i.held[k]
 			switch {
 			case h.session == s && h.recall != 0:
-				return ashlar.LeaseNone
+				return wire.LeaseNone
 			case h.session == s:
 				have = h.mode
-			case h.mode == ashlar.LeaseExclusive:
-				return ashlar.LeaseNone
+			case h.mode == wire.LeaseExclusive:
+				return wire.LeaseNone
 			default:
-				m = min(m, ashlar.LeaseShared)
+				m = min(m, wire.LeaseShared)
 			}
 		}
 		if i.wanted(s) {
@@ -442,8 +442,8 @@ func (t *Table) Grant(s ashlar.SessionID, ino ashlar.Inode, m ashlar.LeaseMode) 
 	if m <= have {
 		return have
 	}
-	if have == ashlar.LeaseNone && !t.room(s) {
-		return ashlar.LeaseNone
+	if have == wire.LeaseNone && !t.room(s) {
+		return wire.LeaseNone
 	}
 	if len(t.awaited) > 0 { // somebody may hold it
 		return have
@@ -458,7 +458,7 @@ func (t *Table) Own(s ashlar.SessionID, ino ashlar.Inode) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.room(s) // others give some back if need be; this one is there already
-	t.hold(s, ino, ashlar.LeaseExclusive)
+	t.hold(s, ino, wire.LeaseExclusive)
 }
 
 // Raise makes a session's lease exclusive, and tells whether it is: not if
@@ -470,7 +470,7 @@ func (t *Table) Raise(s ashlar.SessionID, ino ashlar.Inode) bool {
 	if i == nil || len(t.awaited) > 0 || len(i.held) != 1 || i.held[0].session != s || i.held[0].recall != 0 || i.wanted(s) {
 		return false
 	}
-	t.hold(s, ino, ashlar.LeaseExclusive)
+	t.hold(s, ino, wire.LeaseExclusive)
 	return true
 }
 
@@ -498,7 +498,7 @@ func (t *Table) Return(s ashlar.SessionID, leases []wire.HeldLease) {
 		if i == nil {
 			continue
 		}
-		if l.Mode == ashlar.LeaseNone {
+		if l.Mode == wire.LeaseNone {
 			t.drop(s, l.Inode)
 			continue
 		}

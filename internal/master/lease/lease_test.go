@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	none      = ashlar.LeaseNone
-	shared    = ashlar.LeaseShared
-	exclusive = ashlar.LeaseExclusive
+	none      = wire.LeaseNone
+	shared    = wire.LeaseShared
+	exclusive = wire.LeaseExclusive
 )
 
 func ino(n ...ashlar.Inode) []ashlar.Inode { return n }
 
-func keeps(i ashlar.Inode, m ashlar.LeaseMode) []wire.HeldLease {
+func keeps(i ashlar.Inode, m wire.LeaseMode) []wire.HeldLease {
 	return []wire.HeldLease{{Inode: i, Mode: m}}
 }
 
-func (t *Table) wants(tb testing.TB, s ashlar.SessionID, i ashlar.Inode, m, want ashlar.LeaseMode) {
+func (t *Table) wants(tb testing.TB, s ashlar.SessionID, i ashlar.Inode, m, want wire.LeaseMode) {
 	tb.Helper()
 	if got := t.Grant(s, i, m); got != want {
 		tb.Errorf("session %d asks %v of inode %d and gets %v, want %v", s, m, i, got, want)
@@ -240,7 +240,7 @@ func TestExclusiveMeansAlone(t *testing.T) {
 	tb := New(0)
 	var waits []*Wait
 	for range 20_000 {
-		s, i, m := ashlar.SessionID(1+rng.IntN(4)), ashlar.Inode(1+rng.IntN(3)), ashlar.LeaseMode(rng.IntN(3))
+		s, i, m := ashlar.SessionID(1+rng.IntN(4)), ashlar.Inode(1+rng.IntN(3)), wire.LeaseMode(rng.IntN(3))
 		switch rng.IntN(6) {
 		case 0:
 			tb.Grant(s, i, m)
@@ -249,7 +249,7 @@ func TestExclusiveMeansAlone(t *testing.T) {
 		case 2:
 			tb.Return(s, keeps(i, m))
 		case 3:
-			waits = append(waits, tb.Recall(s, ino(i), ashlar.LeaseMode(rng.IntN(2))))
+			waits = append(waits, tb.Recall(s, ino(i), wire.LeaseMode(rng.IntN(2))))
 		case 4:
 			if len(waits) > 0 {
 				waits[0].End()

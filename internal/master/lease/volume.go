@@ -11,7 +11,7 @@ import (
 // Selection chooses the leases of a volume that are higher than Keep.
 type Selection struct {
 	Volume ashlar.VolumeID
-	Keep   ashlar.LeaseMode
+	Keep   wire.LeaseMode
 	// Slot, unless 0, chooses only the leases in the snapshot that has this slot.
 	Slot ashlar.Partition
 }
@@ -24,7 +24,7 @@ func (t *Table) Select(s Selection, volumeOf func(ashlar.Inode) ashlar.VolumeID)
 	t.mu.Lock()
 	complete = len(t.awaited) == 0
 	candidates := t.inodes
-	if s.Keep == ashlar.LeaseShared {
+	if s.Keep == wire.LeaseShared {
 		candidates = t.exclusive
 	}
 	for ino, i := range candidates {
@@ -67,7 +67,7 @@ type numbered struct {
 }
 
 // Sweep recalls the leases of all sessions on some inodes.
-func (t *Table) Sweep(inos []ashlar.Inode, keep ashlar.LeaseMode) *Sweep {
+func (t *Table) Sweep(inos []ashlar.Inode, keep wire.LeaseMode) *Sweep {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := &Sweep{t: t}

@@ -34,8 +34,8 @@ func (t *Tables) checkIntent(tx meta.Tx, env *meta.Env, body wire.Message) error
 		if err := meta.CheckDelegate(tx, env, m); err != nil { // a refusal costs no log entry
 			return err
 		}
-		if t.Leases.Blocked(0, inos, ashlar.LeaseShared) {
-			return &Recall{Inodes: inos, Keep: ashlar.LeaseShared, Own: true, Optional: true}
+		if t.Leases.Blocked(0, inos, wire.LeaseShared) {
+			return &Recall{Inodes: inos, Keep: wire.LeaseShared, Own: true, Optional: true}
 		}
 		return nil
 	}
@@ -56,7 +56,7 @@ func intended(tx meta.Tx, body wire.Message) []ashlar.Inode {
 	case *wire.Open:
 		ino, conflicts = m.Inode, m.Write
 	case *wire.AcquireLease:
-		ino, conflicts = m.Inode, m.Mode == ashlar.LeaseExclusive
+		ino, conflicts = m.Inode, m.Mode == wire.LeaseExclusive
 	case *wire.SetLock:
 		ino, conflicts = m.Lock.Inode, excludesReaders(&m.Lock)
 	case *wire.TestLock:

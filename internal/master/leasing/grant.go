@@ -45,20 +45,20 @@ func (t *Tables) Grant(tx meta.Tx, o *wire.Operation, reply wire.Message) {
 			a.Nlink = max(a.Nlink, 1) // who asks has it open, and gives the lease back at the end
 		}
 		mode := wanted(o, r)
-		if mode == ashlar.LeaseExclusive && !t.mayWrite(tx, a.Inode) {
-			mode = ashlar.LeaseShared
+		if mode == wire.LeaseExclusive && !t.mayWrite(tx, a.Inode) {
+			mode = wire.LeaseShared
 		}
 		r.Lease = t.grantOne(o.Session, &a, r.Unsettled, mode)
 		for i := range r.Also {
-			r.Also[i].Lease = t.grantOne(o.Session, &r.Also[i].Attr, r.Also[i].Attr.Type != ashlar.TypeDir, ashlar.LeaseShared)
+			r.Also[i].Lease = t.grantOne(o.Session, &r.Also[i].Attr, r.Also[i].Attr.Type != ashlar.TypeDir, wire.LeaseShared)
 		}
 	case *wire.ReserveReply:
-		r.Entry.Lease = t.grantOne(o.Session, &r.Entry.Attr, r.Entry.Unsettled, ashlar.LeaseShared)
+		r.Entry.Lease = t.grantOne(o.Session, &r.Entry.Attr, r.Entry.Unsettled, wire.LeaseShared)
 	case *wire.ReaddirReply:
-		r.Dir.Lease = t.grantOne(o.Session, &r.Dir.Attr, false, ashlar.LeaseShared)
+		r.Dir.Lease = t.grantOne(o.Session, &r.Dir.Attr, false, wire.LeaseShared)
 		for i := range r.Entries {
 			if e := &r.Entries[i]; r.Plus && e.Attr.Inode != 0 {
-				e.Lease = t.grantOne(o.Session, &e.Attr, e.Unsettled, ashlar.LeaseShared)
+				e.Lease = t.grantOne(o.Session, &e.Attr, e.Unsettled, wire.LeaseShared)
 			}
 		}
 	}
@@ -80,30 +80,30 @@ func (t *Tables) grantMade(s ashlar.SessionID, m *wire.Journal, r *wire.JournalR
 
 // wanted is the lease that an operation asks for on what it answers with: who
 // makes a file, or opens one for writing that nobody else uses, will write it.
-func wanted(o *wire.Operation, e *wire.Entry) ashlar.LeaseMode {
+func wanted(o *wire.Operation, e *wire.Entry) wire.LeaseMode {
 	switch m := o.Body.(type) {
 	case *wire.AcquireLease:
 		return m.Mode
 	case *wire.Make:
 		if e.Created && m.Open {
-			return ashlar.LeaseExclusive
+			return wire.LeaseExclusive
 		}
 	case *wire.Open:
 		if m.Write {
-			return ashlar.LeaseExclusive
+			return wire.LeaseExclusive
 		}
 	}
-	return ashlar.LeaseShared
+	return wire.LeaseShared
 }
 
-func (t *Tables) grantOne(s ashlar.SessionID, a *ashlar.Attr, unsettled bool, m ashlar.LeaseMode) ashlar.LeaseMode {
+func (t *Tables) grantOne(s ashlar.SessionID, a *ashlar.Attr, unsettled bool, m wire.LeaseMode) wire.LeaseMode {
 	switch {
 	case unsettled || a.Nlink == 0:
-		m = ashlar.LeaseNone
+		m = wire.LeaseNone
 	case a.Type != ashlar.TypeFile || a.IsWriteOnce():
-		m = min(m, ashlar.LeaseShared)
+		m = min(m, wire.LeaseShared)
 	}
-	if m == ashlar.LeaseNone {
+	if m == wire.LeaseNone {
 		return m
 	}
 	return t.Leases.Grant(s, a.Inode, m)

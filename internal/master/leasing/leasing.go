@@ -41,7 +41,7 @@ type Tx interface {
 // of it was written.
 type Recall struct {
 	Inodes []ashlar.Inode
-	Keep   ashlar.LeaseMode // what they may keep
+	Keep   wire.LeaseMode // what they may keep
 	// Moving is where directories among them will be.
 	Moving []wire.Moving
 	// Locks is locks that they grant, if those are waited for and no leases.
@@ -103,7 +103,7 @@ func (o *openFiles) OpenElsewhere(ino ashlar.Inode, by ashlar.SessionID) bool {
 // Evaluate evaluates a client's operation, unless others' leases stand against it:
 // what it changes may be in nobody's cache, and what it shows in nobody's buffers.
 func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
-	if inos, keep := AsksOf(o.Body); t.Leases.Blocked(o.Session, inos, ashlar.LeaseShared) {
+	if inos, keep := AsksOf(o.Body); t.Leases.Blocked(o.Session, inos, wire.LeaseShared) {
 		return nil, "", &Recall{Inodes: inos, Keep: keep} // whoever has them may have changed them
 	}
 	if err := t.checkIntent(tx, env, o.Body); err != nil {
@@ -111,12 +111,12 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	}
 	if m, ok := o.Body.(*wire.Clone); ok && m.Replace {
 		// A lease may stand for an open file; given back, it says whether it did.
-		if old := named(tx, m.Parent, m.Name); t.Leases.Blocked(o.Session, old, ashlar.LeaseNone) {
-			return nil, "", &Recall{Inodes: old, Keep: ashlar.LeaseNone}
+		if old := named(tx, m.Parent, m.Name); t.Leases.Blocked(o.Session, old, wire.LeaseNone) {
+			return nil, "", &Recall{Inodes: old, Keep: wire.LeaseNone}
 		}
 	}
 	env.Opens = &openFiles{Tables: t, by: o.Session, closed: closedBy(o.Body), leased: wire.JournalOf(o.Body) != nil}
-	mode := ashlar.LeaseShared
+	mode := wire.LeaseShared
 	if a, ok := o.Body.(*wire.AcquireLease); ok {
 		mode = a.Mode
 		read := *o
@@ -130,7 +130,7 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	if _, ok := o.Body.(*wire.JournalCommit); ok && err != nil {
 		tx.Rollback() // the changes before the refused one
 	}
-	if e, ok := reply.(*wire.Entry); ok && mode == ashlar.LeaseExclusive {
+	if e, ok := reply.(*wire.Entry); ok && mode == wire.LeaseExclusive {
 		if err = namespace.CheckContent("acquire lease", &e.Attr); err == nil {
 			err = t.prepareWrite(tx, e.Attr.Inode)
 		}
@@ -153,9 +153,9 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	}
 	if err != nil {
 		// The refusal may rest on entries or attributes that another client has changed in its journal.
-		if inos := targets(tx, o.Body); t.Leases.Blocked(o.Session, inos, ashlar.LeaseShared) {
+		if inos := targets(tx, o.Body); t.Leases.Blocked(o.Session, inos, wire.LeaseShared) {
 			tx.Rollback() // otherwise the refusal is kept as the result of the operation
-			return nil, "", &Recall{Inodes: inos, Keep: ashlar.LeaseShared}
+			return nil, "", &Recall{Inodes: inos, Keep: wire.LeaseShared}
 		}
 		return nil, "", err
 	}
@@ -177,18 +177,18 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 		t.leaveOut(o.Session, reply.(*wire.ReaddirReply))
 		return reply, note, nil
 	}
-	keep := ashlar.LeaseNone
+	keep := wire.LeaseNone
 	inos := tx.Touched()
 	if err := CheckChange(tx, o.Body, inos...); err != nil {
 		tx.Rollback()
 		return nil, "", err
 	}
 	if len(inos) == 0 {
-		if inos, keep = Shown(reply), ashlar.LeaseShared; len(inos) == 0 {
+		if inos, keep = Shown(reply), wire.LeaseShared; len(inos) == 0 {
 			return reply, note, nil
 		}
-		if mode == ashlar.LeaseExclusive {
-			keep = ashlar.LeaseNone
+		if mode == wire.LeaseExclusive {
+			keep = wire.LeaseNone
 		}
 	}
 	if t.Leases.Blocked(o.Session, inos, keep) {
@@ -287,46 +287,46 @@ func targets(tx meta.Tx, body wire.Message) []ashlar.Inode {
 // AsksOf returns the inodes by name that decide what an operation is answered:
 // under an exclusive lease their names and attributes are changed before the
 // leader knows. keep is what is to be kept of such a lease if it is recalled.
-func AsksOf(body wire.Message) (inos []ashlar.Inode, keep ashlar.LeaseMode) {
+func AsksOf(body wire.Message) (inos []ashlar.Inode, keep wire.LeaseMode) {
 	switch m := body.(type) {
 	case *wire.Lookup:
-		return []ashlar.Inode{m.Parent}, ashlar.LeaseShared
+		return []ashlar.Inode{m.Parent}, wire.LeaseShared
 	case *wire.Readdir:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
+		return []ashlar.Inode{m.Inode}, wire.LeaseShared
 	case *wire.GetAttr:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
+		return []ashlar.Inode{m.Inode}, wire.LeaseShared
 	case *wire.Access:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
+		return []ashlar.Inode{m.Inode}, wire.LeaseShared
 	case *wire.GetXattr:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
+		return []ashlar.Inode{m.Inode}, wire.LeaseShared
 	case *wire.ListXattr:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
+		return []ashlar.Inode{m.Inode}, wire.LeaseShared
 	case *wire.GetXattrs:
-		return m.Inodes, ashlar.LeaseShared
+		return m.Inodes, wire.LeaseShared
 	case *wire.Open:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
+		return []ashlar.Inode{m.Inode}, wire.LeaseShared
 	case *wire.Make:
-		return []ashlar.Inode{m.Parent}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Parent}, wire.LeaseNone
 	case *wire.Link:
-		return []ashlar.Inode{m.Parent, m.Inode}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Parent, m.Inode}, wire.LeaseNone
 	case *wire.Remove:
-		return []ashlar.Inode{m.Parent}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Parent}, wire.LeaseNone
 	case *wire.Rename:
-		return []ashlar.Inode{m.OldParent, m.NewParent}, ashlar.LeaseNone
+		return []ashlar.Inode{m.OldParent, m.NewParent}, wire.LeaseNone
 	case *wire.CloneTemporary:
-		return []ashlar.Inode{m.Source}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Source}, wire.LeaseNone
 	case *wire.CloneInto:
-		return []ashlar.Inode{m.Source, m.Target}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Source, m.Target}, wire.LeaseNone
 	case *wire.Clone:
-		return []ashlar.Inode{m.Parent, m.Source}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Parent, m.Source}, wire.LeaseNone
 	case *wire.SetAttr:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Inode}, wire.LeaseNone
 	case *wire.SetXattr:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Inode}, wire.LeaseNone
 	case *wire.RemoveXattr:
-		return []ashlar.Inode{m.Inode}, ashlar.LeaseNone
+		return []ashlar.Inode{m.Inode}, wire.LeaseNone
 	}
-	return nil, ashlar.LeaseNone
+	return nil, wire.LeaseNone
 }
 
 // closedBy returns the files that whoever asks for a change has not open.
@@ -369,7 +369,7 @@ func Shown(reply wire.Message) (inos []ashlar.Inode) {
 // leaveOut takes out of a listing what others may have changed.
 func (t *Tables) leaveOut(s ashlar.SessionID, r *wire.ReaddirReply) {
 	for k := range r.Entries {
-		if e := &r.Entries[k]; t.Leases.Blocked(s, []ashlar.Inode{e.Inode}, ashlar.LeaseShared) {
+		if e := &r.Entries[k]; t.Leases.Blocked(s, []ashlar.Inode{e.Inode}, wire.LeaseShared) {
 			e.Attr, e.Object = ashlar.Attr{}, wire.Object{}
 		}
 	}

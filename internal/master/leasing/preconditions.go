@@ -228,7 +228,7 @@ func (p *Preconditions) refuse(o *wire.Operation, current wire.Precondition) err
 	for _, ino := range p.discarded.Inodes {
 		if !slices.Contains(r.inodes, ino) {
 			r.inodes = append(r.inodes, ino)
-			r.leases = append(r.leases, p.Tables.Leases.Recall(o.Session, []ashlar.Inode{ino}, ashlar.LeaseNone))
+			r.leases = append(r.leases, p.Tables.Leases.Recall(o.Session, []ashlar.Inode{ino}, wire.LeaseNone))
 		}
 	}
 	if wire.UsesPosition(o.Body) {
@@ -247,7 +247,7 @@ func (p *Preconditions) reservePath(r *reservation) {
 	r.path = slices.Clone(p.discarded.Path)
 	for _, k := range r.path {
 		if dir, ok := key.DirectoryOf(k); ok {
-			r.leases = append(r.leases, p.Tables.Leases.Recall(r.session, []ashlar.Inode{dir}, ashlar.LeaseShared))
+			r.leases = append(r.leases, p.Tables.Leases.Recall(r.session, []ashlar.Inode{dir}, wire.LeaseShared))
 		}
 	}
 }
@@ -264,10 +264,10 @@ func (p *Preconditions) checkVolume(tx Tx, o *wire.Operation, volume ashlar.Volu
 		return nil
 	}
 	// The evaluation has checked the leases on the root, so every other session has reported its leases.
-	written, _ := p.Tables.Leases.Select(lease.Selection{Volume: volume, Keep: ashlar.LeaseShared},
+	written, _ := p.Tables.Leases.Select(lease.Selection{Volume: volume, Keep: wire.LeaseShared},
 		func(ino ashlar.Inode) ashlar.VolumeID { return namespace.VolumeOfInode(tx, ino) })
-	if p.Tables.Leases.Blocked(0, written, ashlar.LeaseShared) {
-		return &Recall{Inodes: written, Keep: ashlar.LeaseShared, Own: true, OnWait: func() func() {
+	if p.Tables.Leases.Blocked(0, written, wire.LeaseShared) {
+		return &Recall{Inodes: written, Keep: wire.LeaseShared, Own: true, OnWait: func() func() {
 			p.renew(r, max(flushTimeout, p.Timeout))
 			return func() { p.renew(r, p.Timeout) }
 		}}

@@ -103,8 +103,8 @@ func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedCut) error
 	} else if _, temporary := o.Body.(*wire.CloneTemporary); temporary {
 		named = 0 // its client sends it past the cache
 	}
-	if inos := []ashlar.Inode{named}; t.Leases.Blocked(o.Session, inos, ashlar.LeaseNone) {
-		return &Recall{Inodes: inos, Keep: ashlar.LeaseNone}
+	if inos := []ashlar.Inode{named}; t.Leases.Blocked(o.Session, inos, wire.LeaseNone) {
+		return &Recall{Inodes: inos, Keep: wire.LeaseNone}
 	}
 	if !n.Freeze {
 		return nil
@@ -112,8 +112,8 @@ func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedCut) error
 	// Whoever has cached the layer under another inode number would keep it after it is merged away.
 	others := append(t.Leases.InSnapshots(namespace.SnapshotFile(tx, n.Inode)), n.Inode)
 	others = slices.DeleteFunc(others, func(ino ashlar.Inode) bool { return ino == named })
-	if t.Leases.Blocked(0, others, ashlar.LeaseNone) {
-		return &Recall{Inodes: others, Keep: ashlar.LeaseNone, Own: true}
+	if t.Leases.Blocked(0, others, wire.LeaseNone) {
+		return &Recall{Inodes: others, Keep: wire.LeaseNone, Own: true}
 	}
 	return nil
 }
@@ -125,8 +125,8 @@ func (t *Tables) BeforeFreezes(o *wire.Operation, needs []*meta.NeedCut) error {
 	for _, n := range needs {
 		inos = append(inos, n.Inode)
 	}
-	if t.Leases.Blocked(o.Session, inos, ashlar.LeaseNone) {
-		return &Recall{Inodes: inos, Keep: ashlar.LeaseNone}
+	if t.Leases.Blocked(o.Session, inos, wire.LeaseNone) {
+		return &Recall{Inodes: inos, Keep: wire.LeaseNone}
 	}
 	return nil
 }
@@ -137,8 +137,8 @@ func (t *Tables) BeforeBackgroundChange(tx Tx) error {
 	if err := delegated(tx, inos...); err != nil {
 		return err
 	}
-	if t.Leases.Blocked(0, inos, ashlar.LeaseNone) {
-		return &Recall{Inodes: inos, Keep: ashlar.LeaseNone, Own: true}
+	if t.Leases.Blocked(0, inos, wire.LeaseNone) {
+		return &Recall{Inodes: inos, Keep: wire.LeaseNone, Own: true}
 	}
 	return nil
 }

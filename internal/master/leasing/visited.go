@@ -42,9 +42,9 @@ func (t *Tables) evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	}
 	visited := &Visited{Tx: tx}
 	reply, note, err := meta.Evaluate(visited, env, o)
-	if visited.AddListed(reply); t.Leases.Blocked(o.Session, visited.Inodes, ashlar.LeaseShared) {
+	if visited.AddListed(reply); t.Leases.Blocked(o.Session, visited.Inodes, wire.LeaseShared) {
 		tx.Rollback()
-		return nil, "", &Recall{Inodes: visited.Inodes, Keep: ashlar.LeaseShared}
+		return nil, "", &Recall{Inodes: visited.Inodes, Keep: wire.LeaseShared}
 	}
 	return reply, note, err
 }

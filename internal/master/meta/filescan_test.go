@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestAScanFindsEveryNameOfAFileWithAnyPageSize(t *testing.T) {
@@ -34,7 +35,7 @@ func TestAScanFindsEveryNameOfAFileWithAnyPageSize(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, f := range files {
-				if f.Name.Type != ashlar.NameNone {
+				if f.Name.Type != report.NameNone {
 					got = append(got, f.Name.Type+" "+f.Name.Text())
 				}
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // asBefore012 gives the root the flags of a volume that an earlier release created.
@@ -21,14 +22,14 @@ func (w *snapshotWorld) asBefore012() {
 }
 
 // wantSnapdir checks the setting, the flag that clients obey, and that the masters list the directory.
-func (w *snapshotWorld) wantSnapdir(want ashlar.Snapdir) {
+func (w *snapshotWorld) wantSnapdir(want report.Snapdir) {
 	w.t.Helper()
 	volumes, err := namespace.Volumes(w.tx)
 	w.check(err)
 	got, err := namespace.SnapdirOf(w.tx, &volumes[0])
 	w.check(err)
 	r := w.must(&wire.Readdir{Inode: w.volume.Root}).(*wire.ReaddirReply)
-	if hides := r.Dir.Attr.Flags&wire.HidesSnapshots != 0; got != want || hides != (want == ashlar.SnapdirHidden) {
+	if hides := r.Dir.Attr.Flags&wire.HidesSnapshots != 0; got != want || hides != (want == report.SnapdirHidden) {
 		w.t.Errorf("the setting is %s and the flag is %v, want %s", got, hides, want)
 	}
 	if !slices.ContainsFunc(r.Entries, func(e wire.DirEntry) bool { return e.Name == wire.SnapshotsDir }) {
@@ -39,15 +40,15 @@ func (w *snapshotWorld) wantSnapdir(want ashlar.Snapdir) {
 func TestOnlyVolumesThatAlreadyListTheirSnapshotsKeepDoingSo(t *testing.T) {
 	for name, c := range map[string]struct {
 		prepare func(*snapshotWorld)
-		want    ashlar.Snapdir
+		want    report.Snapdir
 	}{
-		"new":                   {func(*snapshotWorld) {}, ashlar.SnapdirHidden},
-		"old without snapshots": {(*snapshotWorld).asBefore012, ashlar.SnapdirHidden},
+		"new":                   {func(*snapshotWorld) {}, report.SnapdirHidden},
+		"old without snapshots": {(*snapshotWorld).asBefore012, report.SnapdirHidden},
 		"old with snapshots": {func(w *snapshotWorld) {
 			w.asBefore012()
 			w.make(w.volume.Root, wire.SnapshotsDir, ashlar.TypeDir)
-		}, ashlar.SnapdirVisible},
-		"set to visible": {func(w *snapshotWorld) { w.must(&wire.SetSnapdir{Volume: "v", Visible: true}) }, ashlar.SnapdirVisible},
+		}, report.SnapdirVisible},
+		"set to visible": {func(w *snapshotWorld) { w.must(&wire.SetSnapdir{Volume: "v", Visible: true}) }, report.SnapdirVisible},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newSnapshotWorld(t)
@@ -64,12 +65,12 @@ func TestSnapdirSurvivesRollbacksAndShareReservations(t *testing.T) {
 	w.must(&wire.SetSnapdir{Volume: "v", Visible: true})
 	visible := w.rollBack(hidden, 10)
 	w.check(namespace.SetDenied(w.tx, w.volume.Root, true))
-	w.wantSnapdir(ashlar.SnapdirVisible)
+	w.wantSnapdir(report.SnapdirVisible)
 
 	w.must(&wire.SetSnapdir{Volume: "v"})
 	w.rollBack(visible, 10)
 	w.check(namespace.SetDenied(w.tx, w.volume.Root, false))
-	w.wantSnapdir(ashlar.SnapdirHidden)
+	w.wantSnapdir(report.SnapdirHidden)
 }
 
 func TestAnEmptyHiddenSnapshotsDirectoryDoesNotKeepAVolume(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestAFileThatWasDeletedInOneGroupIsListed(t *testing.T) {
@@ -82,7 +83,7 @@ func TestAThinImageIsListedOnlyIfAGroupHasLostItsLayer(t *testing.T) {
 			h.remove(clone)
 			h.deleteInGroup(empty)
 		}
-		if got := h.restore(); (got[ashlar.ChangeIncomplete] > 0) != deleted {
+		if got := h.restore(); (got[report.ChangeIncomplete] > 0) != deleted {
 			t.Errorf("deleted %v: the changes are %v", deleted, got)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // catchUp gives a file of exact metadata the changes that do not wait for the log archive: the end of a
@@ -35,7 +36,7 @@ func (r *Run) catchUp(i *namespace.Inode) {
 		r.take(top, ino)
 		c := r.grown(wire.Object{Layer: top, Gen: 1, Layout: i.Object.Layout}, 0)
 		c.Size, c.Modified = dataEnd(&c.Object.Layout, r.chunks(top), ashlar.ImageSizeMax), cmp.Or(r.layer(top).written, r.Now)
-		r.store(i, &c, ashlar.ChangeWritten, ashlar.ChangeTruncated)
+		r.store(i, &c, report.ChangeWritten, report.ChangeTruncated)
 	default:
 		r.addWrites(i, l)
 	}
@@ -107,7 +108,7 @@ func (r *Run) addWrites(i *namespace.Inode, l *layer) {
 	}
 	r.doubtSnapshots(i)
 	c.Modified = cmp.Or(written, i.Attr.Mtime)
-	r.store(i, &c, ashlar.ChangeWritten)
+	r.store(i, &c, report.ChangeWritten)
 }
 
 // wasAppended reports whether a recent write may explain the data beyond the size of a file. It ignores the chunks

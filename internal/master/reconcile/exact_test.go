@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func exactWorld(t *testing.T) *world {
@@ -37,7 +38,7 @@ func TestACopyOfOneChunkDoesNotExtendAFileByItsScrubbedChunks(t *testing.T) {
 			w.chunk(1, f.Object.Layer, 1, 20, f.Attr.Inode, backedUp-1)
 			if w.chunks[1][1].Origin.Mtime = f.Attr.Mtime; appended {
 				w.chunks[1][0].End = chunkSize
-				w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
+				w.reconcile(map[string]uint64{report.ChangeWritten: 1})
 				w.want(w.lookup("f"), f.Object.Layer, 1, chunkSize+20)
 				return
 			}
@@ -69,7 +70,7 @@ func TestATruncationIsRepeatedOnlyIfAReplicaLacksIt(t *testing.T) {
 		if w.peer = new(wire.LayerPage); finished {
 			w.peer = w.layers[1]
 			w.chunk(1, f.Object.Layer, 0, 50, f.Attr.Inode, backedUp+1)
-			w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
+			w.reconcile(map[string]uint64{report.ChangeWritten: 1})
 			w.want(w.lookup("f"), f.Object.Layer, 2, 50)
 		} else {
 			w.chunk(1, f.Object.Layer, 0, 5, f.Attr.Inode, backedUp+1)
@@ -90,7 +91,7 @@ func TestACloneWhoseNameWasNotArchivedIsRecovered(t *testing.T) {
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeRecovered: 1})
 	clone := w.lookup("found", "snapshots", "dir", "name")
 	w.want(w.lookup("f"), head, 1, 20)
 	w.want(clone, head+1, 1, 10)
@@ -110,7 +111,7 @@ func TestARewriteThatWasNotArchivedKeepsBothVersions(t *testing.T) {
 		w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 		w.chunk(2, next+ashlar.LayerID(n), 0, 4, f.Attr.Inode, backedUp+1)
 	}
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeTruncated: 2, ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 2, report.ChangeTruncated: 2, report.ChangeRecovered: 1})
 	w.want(w.lookup("shared"), next, 1, 4)
 	w.want(w.lookup("own"), next+1, 1, 4)
 	w.wantInSnapshot(s, shared, shared.Object.Layer, 10)
@@ -124,6 +125,6 @@ func TestAFreezeThatTheMetadataLacksMakesARestoreInexact(t *testing.T) {
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2})
+	w.reconcile(map[string]uint64{report.ChangeSnapshotted: 1, report.ChangeRecovered: 2})
 	w.want(w.lookup("f"), head, 1, 10)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // cutIsUnfinished reports whether a truncation or freeze of the metadata has yet to reach an in-sync replica.
@@ -52,11 +53,11 @@ func (r *Run) outdated(g ashlar.PGID) bool { return r.groups[g] != nil && r.grou
 
 // report lists a file if it has changed.
 func (r *Run) report(i *namespace.Inode, size uint64, changes []string) {
-	if size > 0 && slices.ContainsFunc(i.Object.Layout.AllGroups(), r.outdated) && !slices.Contains(changes, ashlar.ChangeIncomplete) {
-		changes = append(changes, ashlar.ChangeIncomplete)
+	if size > 0 && slices.ContainsFunc(i.Object.Layout.AllGroups(), r.outdated) && !slices.Contains(changes, report.ChangeIncomplete) {
+		changes = append(changes, report.ChangeIncomplete)
 	}
 	if len(changes) > 0 {
-		r.noteChange(ashlar.ChangedFile{Inode: uint64(i.Attr.Inode), Changes: changes, OldSize: i.Attr.Size, Size: size})
+		r.noteChange(report.ChangedFile{Inode: uint64(i.Attr.Inode), Changes: changes, OldSize: i.Attr.Size, Size: size})
 	}
 }
 
@@ -128,7 +129,7 @@ func (r *Run) addFile(content namespace.Content, l *layer, chunks []chunk) ashla
 	ino, err := namespace.AddRecovered(r.Meta, r.Now, pool.Name, f)
 	r.check(err)
 	r.take(content.Object.Layer, ino)
-	r.noteChange(ashlar.ChangedFile{Inode: uint64(ino), Changes: []string{ashlar.ChangeRecovered}, Size: f.Size, Was: f.Origin.Hint})
+	r.noteChange(report.ChangedFile{Inode: uint64(ino), Changes: []string{report.ChangeRecovered}, Size: f.Size, Was: f.Origin.Hint})
 	return ino
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/ownertest"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 var histories = flag.Int("histories", 1000, "how many random histories to restore")
@@ -384,7 +385,7 @@ func (h *history) listed() map[string]bool {
 	h.meta.Scan(lo, hi, func(_, v []byte) bool {
 		var c Change
 		h.ok(key.Decode(v, &c))
-		listed[c.Name] = listed[c.Name] || !slices.Equal(c.Changes, []string{ashlar.ChangeSnapshotted})
+		listed[c.Name] = listed[c.Name] || !slices.Equal(c.Changes, []string{report.ChangeSnapshotted})
 		return true
 	})
 	return listed

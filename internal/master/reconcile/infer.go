@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // This file infers the layer of each file, if the log archive does not reach the state of the disks.
@@ -358,10 +359,10 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	var changes []string
 	if t.written != 0 {
 		c.Size = r.growImage(i.Attr.Inode, c.Size)
-		changes = append(changes, ashlar.ChangeWritten)
+		changes = append(changes, report.ChangeWritten)
 	}
 	if t.truncated {
-		changes = append(changes, ashlar.ChangeTruncated)
+		changes = append(changes, report.ChangeTruncated)
 	}
 	if len(changes) > 0 {
 		c.Modified = cmp.Or(t.written, r.Now)
@@ -374,14 +375,14 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	}
 	if len(changes) == 0 && t.inDoubt() {
 		r.doubtSnapshots(i)
-		changes = append(changes, ashlar.ChangeWritten)
+		changes = append(changes, report.ChangeWritten)
 	}
 	if !t.truncated && r.mayBePartlyDeleted(i, top) || r.mayHaveOtherVersion(i, top) {
 		r.doubtSnapshots(i)
-		changes = append(changes, ashlar.ChangeIncomplete)
+		changes = append(changes, report.ChangeIncomplete)
 	}
 	if t.frozen {
-		changes = append(changes, ashlar.ChangeSnapshotted)
+		changes = append(changes, report.ChangeSnapshotted)
 	}
 	if len(changes) > 0 || i.Cutting || top != i.Object.Layer || c.Object.Gen != i.Object.Gen || !sameLayout(&c.Object.Layout, &i.Object.Layout) {
 		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
@@ -419,16 +420,16 @@ func (r *Run) updateEmpty(i *namespace.Inode) {
 	id, size := i.Object.Layer, i.Attr.Size
 	l := r.layer(id)
 	hadData := r.hadData(id, l)
-	kind := ashlar.ChangeDeleted
+	kind := report.ChangeDeleted
 	if !hadData && l.gen() > i.Object.Gen {
-		kind = ashlar.ChangeTruncated
+		kind = report.ChangeTruncated
 	} else if !hadData && !r.expectsChunks(i) {
 		if i.Cutting {
 			r.replaceLayer(i, size)
 		}
 		var changes []string
 		if size > 0 || !i.Attr.IsWriteOnce() { // a deletion or a replacing clone would have left no trace
-			changes = []string{ashlar.ChangeIncomplete}
+			changes = []string{report.ChangeIncomplete}
 		}
 		r.report(i, size, changes)
 		return
@@ -436,7 +437,7 @@ func (r *Run) updateEmpty(i *namespace.Inode) {
 	if !r.images[i.Volume] { // zeros must not pass for the file's data
 		size = 0
 	}
-	if hadData || kind != ashlar.ChangeDeleted {
+	if hadData || kind != report.ChangeDeleted {
 		r.protectSnapshots(i, 0)
 	} else {
 		r.giveToSnapshots(i, i.Object) // the file may never have been written

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // twoSnapshots returns a file with two layers and a given size in blocks. The older snapshot has the lower
@@ -87,7 +88,7 @@ func TestADeletedSnapshotDoesNotShowAShorterVersionOfItsFile(t *testing.T) {
 	f := w.file("f", 10)
 	w.snapshot("monday")
 	w.chunk(1, w.backUp(), 0, 4, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1, ashlar.ChangeIncomplete: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeTruncated: 1, report.ChangeIncomplete: 1})
 }
 
 // After the backup, the file's content was replaced by a clone of its older snapshot, and then written.
@@ -374,7 +375,7 @@ func TestADeletedSnapshotStaysUnreadableIfItsFileWasOverwritten(t *testing.T) {
 	h.takeBackup()
 	h.write(f, 0)
 	h.deleteAndMerge(s)
-	if changes := h.restore(); changes[ashlar.ChangeIncomplete] != 1 {
+	if changes := h.restore(); changes[report.ChangeIncomplete] != 1 {
 		t.Fatalf("the changes are %v", changes)
 	}
 }

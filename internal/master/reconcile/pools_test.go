@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // newWorldWithTwoPools puts the groups 4 to 6 into the pool "other".
@@ -58,6 +59,6 @@ func TestANewerFileInADirectorysPoolIsRecoveredIntoItsVolume(t *testing.T) {
 	next := w.backUp()
 	w.chunk(4, next+1, 0, 7, ashlar.Inode(next), backedUp+1)
 	w.chunks[4][0].Origin.Hint = "v:/d/f"
-	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{report.ChangeRecovered: 1})
 	w.want(w.lookup("found", "files", "d", "f"), next+1, 1, 7)
 }

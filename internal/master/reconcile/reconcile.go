@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // pageSize is the number of records that are handled between two flushes.
@@ -186,14 +187,14 @@ func (t table) under(n uint64) (lo, hi []byte) { return t.key(n), t.key(n + 1) }
 func number(k []byte, i int) uint64 { return binary.BigEndian.Uint64(k[1+8*i:]) }
 
 // Change is the record of a changed file, in the scratch store and in the metadata.
-type Change struct{ ashlar.ChangedFile }
+type Change struct{ report.ChangedFile }
 
 func (f *Change) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.CodeChangedFile(c, &f.ChangedFile)
 }
 
-func (r *Run) noteChange(f ashlar.ChangedFile) {
+func (r *Run) noteChange(f report.ChangedFile) {
 	for _, kind := range f.Changes {
 		r.counts[kind]++
 	}
@@ -209,7 +210,7 @@ func (r *Run) storeChanges() {
 	}
 	var n uint64
 	for _, path := range slices.Sorted(maps.Keys(r.snapshots)) {
-		key.Store(r.Meta, key.Changed(n), &Change{ashlar.ChangedFile{Name: path, Changes: []string{r.snapshots[path]}}})
+		key.Store(r.Meta, key.Changed(n), &Change{report.ChangedFile{Name: path, Changes: []string{r.snapshots[path]}}})
 		r.counts[r.snapshots[path]]++
 		n++
 	}
@@ -219,7 +220,7 @@ func (r *Run) storeChanges() {
 		for _, f := range files {
 			var c Change
 			_, err := key.Load(r.Scratch, changeTable.key(uint64(f.Inode.Attr.Inode)), &c)
-			if r.check(err); f.Name.Type != ashlar.NameNone {
+			if r.check(err); f.Name.Type != report.NameNone {
 				c.Name = wire.Clip(f.Name.Text(), wire.ChangedNameMax)
 				key.Store(r.Meta, key.Changed(n), &c)
 				n++

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -178,7 +179,7 @@ func TestAFileThatGrewIntoOtherGroupsGetsTheirLayout(t *testing.T) {
 	w.backUp()
 	w.chunk(1, f.Object.Layer, 0, chunkSize, f.Attr.Inode, backedUp+1)
 	w.chunk(5, f.Object.Layer, 4, 7, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1})
 	e := w.lookup("f")
 	w.want(e, f.Object.Layer, 1, 4*chunkSize+7)
 	if at, err := e.Object.Layout.Locate(4*chunkSize, 1); err != nil || at.Group != 5 || slices.Contains(e.Object.Layout.AllGroups(), 0) {
@@ -193,7 +194,7 @@ func TestATruncationOfTheBackupThatHasFinishedDoesNotCutNewerData(t *testing.T) 
 	w.backUp()
 	w.gen(1, f.Object.Layer, 2)
 	w.chunk(1, f.Object.Layer, 0, 50, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeTruncated: 1})
 	w.want(w.lookup("f"), f.Object.Layer, 2, 50)
 	if cuts, _ := namespace.Cuts(&w.meta, key.VolumePartition); len(cuts) != 0 {
 		t.Fatalf("the truncation is still pending: %v", cuts)
@@ -208,7 +209,7 @@ func TestAFreezeThatReachedOnlySomeGroupsIsCompleted(t *testing.T) {
 	w.chunk(2, f.Object.Layer, 1, 9, f.Attr.Inode, backedUp+1)
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeSnapshotted: 1})
 	cuts, err := namespace.Cuts(&w.meta, key.VolumePartition)
 	if w.ok(err); len(cuts) != 1 || cuts[0].Gen != 2 || !slices.Equal(cuts[0].Cuts[0].Heads, []ashlar.LayerID{head, head + 1}) {
 		t.Fatalf("the pending operations are %+v", cuts)
@@ -227,7 +228,7 @@ func TestAFileWhoseUnwrittenLayerWasMergedKeepsItsData(t *testing.T) {
 	head := w.backUp()
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.stack(1, f.Object.Layer, snapshot, head) // a later snapshot was taken and deleted
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeSnapshotted: 1, report.ChangeRecovered: 1})
 	w.want(w.lookup("f"), head, 1, 10)
 	w.want(w.lookup("snapshot"), snapshot, 1, 10)
 	if n := namespace.CountMerges(&w.meta, 10); n != 0 {
@@ -244,7 +245,7 @@ func TestASourceDoesNotTakeTheLayerOfItsTruncatedClone(t *testing.T) {
 	w.stack(1, f.Object.Layer, head, head+1)
 	w.gen(1, head+1, 2)
 	w.chunk(1, head+1, 0, 3, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2})
+	w.reconcile(map[string]uint64{report.ChangeSnapshotted: 1, report.ChangeRecovered: 2})
 	w.want(w.lookup("f"), head, 1, 10)
 	if got := w.lookup("found", "files", "dir", "name").Object.Layer; got != head+1 {
 		t.Fatalf("the clone has layer %x", got)
@@ -260,7 +261,7 @@ func TestAFileKeepsAWrittenLayerWhoseSiblingHasThePrecedingNumber(t *testing.T) 
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, snapshot, snapshot+1)
 	w.chunk(1, snapshot+1, 0, 3, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeSnapshotted: 1, report.ChangeRecovered: 2})
 	w.want(w.lookup("f"), snapshot+1, 1, 10)
 }
 
@@ -268,7 +269,7 @@ func TestANewFileKeepsItsInodeSoThatItsCreationCannotBeRepeated(t *testing.T) {
 	w := newWorld(t)
 	ino := ashlar.Inode(w.backUp())
 	w.chunk(1, ashlar.LayerID(ino)+1, 0, 10, ino, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{report.ChangeRecovered: 1})
 	if got := w.lookup("found", "files", "dir", "name").Attr.Inode; got != ino {
 		t.Fatalf("the file has inode %x, want %x", got, ino)
 	}
@@ -281,7 +282,7 @@ func TestAFileKeepsTheLayerThatAFreezeOfTheBackupGaveIt(t *testing.T) {
 	head := w.backUp() - 2
 	w.gen(1, f.Object.Layer, wire.GenerationMerged)
 	w.chunk(1, head, 0, 10, 0, 1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1})
 	w.want(w.lookup("f"), head, 1, 10)
 }
 
@@ -293,7 +294,7 @@ func TestAFileDoesNotTakeTheEmptyLayerOfADeletedSnapshot(t *testing.T) {
 	w.gen(1, f.Object.Layer, wire.GenerationMerged)
 	w.chunk(1, head, 0, 10, f.Attr.Inode, 1)
 	w.stack(1, f.Object.Layer, head+1) // the group still has the record of the snapshot's layer
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1})
 	if _, deleted := w.meta.Get(key.Deletion(head + 1)); !deleted {
 		t.Error("the record is not deleted")
 	}
@@ -305,7 +306,7 @@ func TestTheDataOfAnOpenFileWithoutANameIsKept(t *testing.T) {
 	f := w.do(&wire.Make{Parent: w.root, Type: ashlar.TypeFile, Unnamed: true, Open: true}).(*wire.Entry)
 	w.backUp()
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
-	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{report.ChangeRecovered: 1})
 	w.ok(namespace.Reap(&w.meta, f.Attr.Inode))
 	if _, doomed := w.meta.Get(key.Deletion(f.Object.Layer)); doomed {
 		t.Fatal("the data is to be deleted")
@@ -314,7 +315,7 @@ func TestTheDataOfAnOpenFileWithoutANameIsKept(t *testing.T) {
 }
 
 func TestAFileIsEmptiedOnlyIfItsGroupHasAnswered(t *testing.T) {
-	for unavailable, want := range map[bool]map[string]uint64{true: {ashlar.ChangeIncomplete: 1}, false: {ashlar.ChangeDeleted: 1}} {
+	for unavailable, want := range map[bool]map[string]uint64{true: {report.ChangeIncomplete: 1}, false: {report.ChangeDeleted: 1}} {
 		w := newWorld(t)
 		w.file("f", 10)
 		w.backUp()
@@ -334,7 +335,7 @@ func TestAnImageGrowsToTheDataThatWasWrittenAfterAResize(t *testing.T) {
 	w.ok(err)
 	w.backUp()
 	w.chunk(1, f.Object.Layer, 0, 4000, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1})
 	w.want(w.lookup("a"), f.Object.Layer, 1, 4096)
 	got, _, err := document.Value(&w.meta, name)
 	if w.ok(err); string(got) != fmt.Sprintf(description, f.Attr.Inode, 4096) {
@@ -353,6 +354,6 @@ func TestADeletedFileDoesNotTakeTheLayerOfItsMergedClone(t *testing.T) {
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.gen(1, w.lookup("clone").Object.Layer, wire.GenerationMerged)
 	w.stack(1, f.Object.Layer, head)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeSnapshotted: 1, report.ChangeDeleted: 1, report.ChangeRecovered: 1})
 	w.want(w.lookup("clone"), head, 1, 10)
 }

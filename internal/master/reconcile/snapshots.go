@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // protectSnapshots is called before a file gets data that differs from what the metadata knew. top is
@@ -156,7 +157,7 @@ func (r *Run) snapshotObject(i *namespace.Inode, top ashlar.LayerID) wire.Object
 	paths, err := namespace.SnapshotPathsWith(r.Meta, i)
 	r.check(err)
 	for _, path := range paths {
-		r.snapshots[path] = ashlar.ChangeIncomplete
+		r.snapshots[path] = report.ChangeIncomplete
 	}
 	return r.unreadableObject()
 }
@@ -185,7 +186,7 @@ func (r *Run) doubtSnapshots(i *namespace.Inode) {
 	paths, err := namespace.SnapshotPaths(r.Meta, i.Volume)
 	r.check(err)
 	for _, path := range paths {
-		r.snapshots[path] = cmp.Or(r.snapshots[path], ashlar.ChangeWritten)
+		r.snapshots[path] = cmp.Or(r.snapshots[path], report.ChangeWritten)
 	}
 }
 
@@ -216,7 +217,7 @@ func (r *Run) matchHolder(i *namespace.Inode) {
 	}
 	var changes []string
 	if top == 0 && (r.hadData(id, l) || r.expectsChunks(i)) {
-		changes = []string{ashlar.ChangeDeleted}
+		changes = []string{report.ChangeDeleted}
 	}
 	if top == 0 && !r.hadData(id, l) { // the file may never have been written
 		top = id

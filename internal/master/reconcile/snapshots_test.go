@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // snapshot takes a snapshot of the volume.
@@ -59,7 +60,7 @@ func TestASnapshotKeepsItsDataWhenAFileWasWrittenAfterTheBackup(t *testing.T) {
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2}) // the file and the snapshot
+	w.reconcile(map[string]uint64{report.ChangeWritten: 2, report.ChangeSnapshotted: 1, report.ChangeRecovered: 2}) // the file and the snapshot
 	w.want(w.lookup("f"), head, 1, 20)
 	w.wantInSnapshot(s, f, head+1, 10)
 }
@@ -78,7 +79,7 @@ func TestASnapshotWhoseDataIsGoneIsKeptAndListed(t *testing.T) {
 	w.chunk(1, kept.Object.Layer, 0, 10, kept.Attr.Inode, backedUp-1)
 	w.gen(1, written.Object.Layer, 2)
 	w.chunk(1, written.Object.Layer, 0, 20, written.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3, ashlar.ChangeTruncated: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeIncomplete: 1})
+	w.reconcile(map[string]uint64{report.ChangeWritten: 3, report.ChangeTruncated: 1, report.ChangeDeleted: 1, report.ChangeIncomplete: 1})
 	if _, lost := w.meta.Get(key.LostGroup(w.inSnapshot(third, written).Object.Layout.AllGroups()[0])); !lost {
 		t.Error("the overwritten file is readable in the snapshot")
 	}
@@ -113,7 +114,7 @@ func TestCopiedChunksCostNoSnapshot(t *testing.T) {
 	w.gen(1, files[2].Object.Layer, 2)
 	w.stack(1, files[2].Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, files[2].Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 3}) // the live files and the snapshot
+	w.reconcile(map[string]uint64{report.ChangeWritten: 3, report.ChangeSnapshotted: 1, report.ChangeRecovered: 3}) // the live files and the snapshot
 	w.wantInSnapshot(s, files[0], files[0].Object.Layer, 10)
 	w.wantInSnapshot(s, files[1], files[1].Object.Layer, 10)
 	w.wantInSnapshot(s, files[2], head+1, 10)
@@ -134,9 +135,9 @@ func TestDataBehindTheEndOfAFileCostsNoSnapshot(t *testing.T) {
 			for _, f := range files {
 				w.chunk(1, f.Object.Layer, 0, 20, f.Attr.Inode, modified)
 			}
-			want := map[string]uint64{ashlar.ChangeWritten: 2} // the live file and the snapshot
+			want := map[string]uint64{report.ChangeWritten: 2} // the live file and the snapshot
 			if modified > backedUp {
-				want[ashlar.ChangeRecovered] = 1 // the deleted file may have been appended to after a rollback
+				want[report.ChangeRecovered] = 1 // the deleted file may have been appended to after a rollback
 			}
 			w.reconcile(want)
 			for _, f := range files {
@@ -157,7 +158,7 @@ func TestAFileThatWasNeverWrittenCostsNoSnapshot(t *testing.T) {
 	s := w.snapshot("monday")
 	w.backUp()
 	w.chunk(1, written.Object.Layer, 0, 10, written.Attr.Inode, backedUp-1)
-	w.reconcile(map[string]uint64{ashlar.ChangeDeleted: 1, ashlar.ChangeWritten: 1})
+	w.reconcile(map[string]uint64{report.ChangeDeleted: 1, report.ChangeWritten: 1})
 	w.wantInSnapshot(s, f, f.Object.Layer, 10)
 	w.wantInSnapshot(s, written, written.Object.Layer, 10)
 }
@@ -169,7 +170,7 @@ func TestASnapshotKeepsItsDataThroughAMergeAfterTheBackup(t *testing.T) {
 		f := w.file("f", 10)
 		s := w.snapshot("monday")
 		held := w.backUp() + 1
-		want := map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeTruncated: 1, ashlar.ChangeRecovered: 1}
+		want := map[string]uint64{report.ChangeWritten: 2, report.ChangeTruncated: 1, report.ChangeRecovered: 1}
 		if merged {
 			w.chunk(1, held, 0, 10, f.Attr.Inode, backedUp+1)
 		} else {
@@ -224,7 +225,7 @@ func TestAnUnfinishedRollbackDoesNotDeleteRecoveredFiles(t *testing.T) {
 	volume := namespace.VolumeOfInode(&w.meta, w.root)
 	w.withSnapshot(&wire.RollbackSnapshot{Volume: volume, ID: w.snapshot("monday").ID})
 	w.chunk(1, w.backUp(), 0, 10, 0, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{report.ChangeRecovered: 1})
 	env := &namespace.Env{Now: 3 * backedUp, Opens: metatest.Opens{}, Placer: metatest.Groups(1)}
 	for step := namespace.RollbackMore; step != namespace.RollbackEnded; {
 		var err error

@@ -19,7 +19,7 @@ func TestAKeyGetsNoWriteGrantForAStagedOrLockedFile(t *testing.T) {
 	w.must(nil, &wire.PutObject{BucketRef: ref, Key: "locked", Inode: locked, Size: 5, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}})
 	for _, m := range []wire.Message{
 		&wire.GetAttr{Inode: staged}, &wire.Open{Inode: staged}, &wire.GetAttr{Inode: locked}, &wire.Open{Inode: locked},
-		&wire.AcquireLease{Inode: locked, Mode: ashlar.LeaseShared}, &wire.Lookup{Parent: w.ours.Root, Name: "locked"},
+		&wire.AcquireLease{Inode: locked, Mode: wire.LeaseShared}, &wire.Lookup{Parent: w.ours.Root, Name: "locked"},
 		&wire.Make{Parent: w.ours.Root, Name: "locked", Type: ashlar.TypeFile, Open: true}, &wire.Readdir{Inode: w.ours.Root, Plus: true},
 	} {
 		reply, seen := w.must(h, m), false
@@ -37,7 +37,7 @@ func TestAKeyGetsNoWriteGrantForAStagedOrLockedFile(t *testing.T) {
 		}
 	}
 	for _, ino := range []ashlar.Inode{staged, locked} {
-		for _, m := range []wire.Message{&wire.Open{Inode: ino, Write: true}, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}, &wire.Grow{Inode: ino}} {
+		for _, m := range []wire.Message{&wire.Open{Inode: ino, Write: true}, &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive}, &wire.Grow{Inode: ino}} {
 			if _, err := w.do(h, m); !errors.Is(err, ashlar.NotOwner) {
 				t.Errorf("%T%+v: %v", m, m, err)
 			}

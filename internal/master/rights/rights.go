@@ -152,7 +152,7 @@ func (c *check) mayHold(ino ashlar.Inode) bool {
 func (c *check) hello(m *wire.SessionHello) {
 	m.Opens = slices.DeleteFunc(m.Opens, func(ino ashlar.Inode) bool { return !c.mayHold(ino) })
 	m.Leases = slices.DeleteFunc(m.Leases, func(l wire.HeldLease) bool {
-		return !c.mayHold(l.Inode) || c.key.ReadOnly && l.Mode == ashlar.LeaseExclusive
+		return !c.mayHold(l.Inode) || c.key.ReadOnly && l.Mode == wire.LeaseExclusive
 	})
 }
 

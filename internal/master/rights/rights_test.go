@@ -146,7 +146,7 @@ func TestASessionClaimsOnlyWhatItCanHaveHad(t *testing.T) {
 	h := w.key(wire.Rights{})
 	unmade := w.reserve(h)
 	for ino, kept := range map[ashlar.Inode]bool{w.ours.file: true, unmade: true, w.theirs.file: false, unmade + 100: false} {
-		hello := &wire.SessionHello{Opens: []ashlar.Inode{ino}, Leases: []wire.HeldLease{{Inode: ino, Mode: ashlar.LeaseExclusive}}}
+		hello := &wire.SessionHello{Opens: []ashlar.Inode{ino}, Leases: []wire.HeldLease{{Inode: ino, Mode: wire.LeaseExclusive}}}
 		back := &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: ino, Open: true}}}
 		err := errors.Join(Check(w, h, hello), Check(w, h, &wire.Operation{Body: back}))
 		if err != nil || (len(hello.Opens) == 1) != kept || (len(hello.Leases) == 1) != kept || back.Leases[0].Open != kept {
@@ -264,7 +264,7 @@ func TestAKeyWritesToTheImageThatItOwnsAndToNoSnapshot(t *testing.T) {
 
 		// What a key that only reads is refused is a change.
 		reader := w.key(wire.Rights{ReadOnly: true})
-		changes := []wire.Message{&wire.Open{Truncate: true, Write: true}, &wire.AcquireLease{Mode: ashlar.LeaseExclusive}}
+		changes := []wire.Message{&wire.Open{Truncate: true, Write: true}, &wire.AcquireLease{Mode: wire.LeaseExclusive}}
 		for k := range rules {
 			changes = append(changes, wire.New(k))
 		}

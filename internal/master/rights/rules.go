@@ -130,7 +130,7 @@ var _ = []bool{
 	// Leases.
 	allow(alone, always[*wire.WatchLeases]),
 	allow(alone, always[*wire.WatchRecalls]),
-	allow(inSession, func(c *check, m *wire.AcquireLease) { c.uses(m.Inode, m.Mode == ashlar.LeaseExclusive) }),
+	allow(inSession, func(c *check, m *wire.AcquireLease) { c.uses(m.Inode, m.Mode == wire.LeaseExclusive) }),
 	allow(inSession, func(c *check, _ *wire.RaiseLeases) { c.changes() }), // of those that it has
 	allow(inSession, func(c *check, m *wire.InheritLeases) { c.journals(m.Inodes...) }),
 	allow(inSession, (*check).returns),

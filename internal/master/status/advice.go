@@ -12,7 +12,7 @@ import (
 // all replicas. Otherwise the disk must be replaced.
 
 // lostDiskAdvice says how to replace or give up a disk that is out of service.
-func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
+func (r *builder) lostDiskAdvice(id ashlar.DiskID) string {
 	d := r.v.Disks[id]
 	replace := fmt.Sprintf("to replace the disk, mount an empty file system at %s and run: ashlar disk replace %d", d.Path, id)
 	if user := r.pathUser(d); user != 0 {
@@ -49,22 +49,22 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 }
 
 // isReplaced reports whether the leader will remove a disk when it is empty.
-func (r *report) isReplaced(id ashlar.DiskID) bool {
+func (r *builder) isReplaced(id ashlar.DiskID) bool {
 	return r.ReplacedBy[id] != 0 && r.v.Disks[id].Drain && (r.v.Serves(id) || !r.needsFormerReplicas())
 }
 
 // needsFormerReplicas reports whether an absent disk without replicas may have the last intact copy of a block (I-16).
-func (r *report) needsFormerReplicas() bool {
+func (r *builder) needsFormerReplicas() bool {
 	return r.AnyUnreadable || r.Scrubs != nil && r.Scrubs.Required
 }
 
-func (r *report) replacedAdvice(id ashlar.DiskID) string {
+func (r *builder) replacedAdvice(id ashlar.DiskID) string {
 	return fmt.Sprintf("disk %d replaces it, and it is removed automatically when its data is on other disks", r.ReplacedBy[id])
 }
 
 // retireAdvice returns the advice for a disk that still works, but should leave the cluster. drain is
 // the advice for the case that other disks can take its replicas.
-func (r *report) retireAdvice(d *placement.Disk, drain string) string {
+func (r *builder) retireAdvice(d *placement.Disk, drain string) string {
 	switch {
 	case !r.v.CanEmpty(r.Reports, d.ID):
 		return fmt.Sprintf("no other disk can take its %s, so mount a new disk on %s and run: ashlar disk replace %d DIRECTORY", r.contents(d.ID), r.nodeName(d), d.ID)
@@ -74,7 +74,7 @@ func (r *report) retireAdvice(d *placement.Disk, drain string) string {
 	return drain
 }
 
-func (r *report) nodeName(d *placement.Disk) string {
+func (r *builder) nodeName(d *placement.Disk) string {
 	if n := r.v.Nodes[d.Node]; n != nil {
 		return n.Name
 	}
@@ -82,7 +82,7 @@ func (r *report) nodeName(d *placement.Disk) string {
 }
 
 // drainedAdvice says how to remove an empty disk, and how to return it to service.
-func (r *report) drainedAdvice(d *placement.Disk, st *wire.DiskStatus) string {
+func (r *builder) drainedAdvice(d *placement.Disk, st *wire.DiskStatus) string {
 	if r.isReplaced(d.ID) {
 		return r.replacedAdvice(d.ID)
 	}

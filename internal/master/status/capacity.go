@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Status warns about a pool that has less than poolLow percent free. It also warns below
@@ -26,7 +27,7 @@ func below(free, total uint64, percent float64) bool {
 }
 
 // capacity adds the usable capacity to the pools of the report, and warns before it runs out.
-func (r *report) capacity() {
+func (r *builder) capacity() {
 	f := r.Reports
 	capacities := r.v.Capacities(f)
 	var filling []*placement.Pool
@@ -36,7 +37,7 @@ func (r *report) capacity() {
 			continue
 		}
 		forecast := r.Growth[p.ID].Forecast(c.Free)
-		st := &ashlar.Capacity{Total: c.Total, Free: c.Free, Growth: forecast.Rate, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
+		st := &report.Capacity{Total: c.Total, Free: c.Free, Growth: forecast.Rate, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
 		r.s.Pools[i].Capacity = st
 		if r.poolFilling(p, st, c.Total-c.Frozen) {
 			filling = append(filling, p)
@@ -52,7 +53,7 @@ func (r *report) capacity() {
 }
 
 // addSpace adds the reserve and the inodes to the status of a disk. Without inodes a disk is full.
-func (r *report) addSpace(d *placement.Disk, st *wire.DiskStatus) {
+func (r *builder) addSpace(d *placement.Disk, st *wire.DiskStatus) {
 	in := r.Disks[d.UUID]
 	st.Reserve, st.Inodes, st.FreeInodes, st.CatalogRebuild = in.Space.Reserve, in.Space.Inodes, in.Space.FreeInodes, in.Catalog
 	if st.State == healthy && st.Inodes > 0 && st.FreeInodes == 0 {
@@ -62,7 +63,7 @@ func (r *report) addSpace(d *placement.Disk, st *wire.DiskStatus) {
 
 // poolFilling warns about a pool that is running out of space, and reports whether it did. The thresholds
 // are parts of size.
-func (r *report) poolFilling(p *placement.Pool, c *ashlar.Capacity, size uint64) bool {
+func (r *builder) poolFilling(p *placement.Pool, c *report.Capacity, size uint64) bool {
 	soon := c.FullIn > 0 && c.FullIn < fullSoon.Seconds() && below(c.Free+r.TrashBytes[p.ID], size, poolFalling)
 	if !soon && !below(c.Free, size, poolLow) {
 		return false
@@ -89,7 +90,7 @@ func diskName(st *wire.DiskStatus) string {
 }
 
 // diskFilling warns about a disk that is much fuller than its pools.
-func (r *report) diskFilling(st *wire.DiskStatus) {
+func (r *builder) diskFilling(st *wire.DiskStatus) {
 	if st.State == healthy && st.Groups+st.ShardSets > 0 && below(st.Free, st.Total-min(st.Reserve, st.Total), diskLow) {
 		r.risk(ofDisk(wire.RiskDiskFilling, st), warning,
 			fmt.Sprintf("%s has only %s free: when it is full, writes to the files on it fail", diskName(st), config.FormatSize(st.Free)),
@@ -98,7 +99,7 @@ func (r *report) diskFilling(st *wire.DiskStatus) {
 }
 
 // diskInodes reports a disk whose inodes run out before its bytes.
-func (r *report) diskInodes(st *wire.DiskStatus) {
+func (r *builder) diskInodes(st *wire.DiskStatus) {
 	next := fmt.Sprintf("delete small files, or enlarge the disk's file system; or mount a disk with more inodes on %s, such as one with XFS, and run: ashlar disk replace %d DIRECTORY", st.Node, st.ID)
 	switch {
 	case st.State == diskFull && st.Free > 0:

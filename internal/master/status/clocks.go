@@ -9,14 +9,14 @@ import (
 )
 
 // masterClocks reports the masters whose clocks differ from the cluster time, including the leader.
-func (r *report) masterClocks() {
+func (r *builder) masterClocks() {
 	for _, c := range r.Clocks {
 		r.clock(c.Node, c.Ahead)
 	}
 }
 
 // clock reports a node whose clock differs from the cluster time, unless it is already reported.
-func (r *report) clock(node string, ahead time.Duration) {
+func (r *builder) clock(node string, ahead time.Duration) {
 	reported := func(p wire.Risk) bool { return p.Kind == wire.RiskClockSkew && p.Node == node }
 	if ahead.Abs() <= wire.ClockSkewMax || slices.ContainsFunc(r.s.Problems, reported) {
 		return

@@ -14,7 +14,7 @@ const lostBlocksAdvice = "overwrite, restore or delete the affected files, which
 
 // damageAdvice says what to do about the damaged blocks of a disk. A drain cannot help with a block that
 // is damaged on every replica, because it would only copy the damage.
-func (r *report) damageAdvice(d *placement.Disk) string {
+func (r *builder) damageAdvice(d *placement.Disk) string {
 	scrub := fmt.Sprintf("ashlar disk scrub %d --wait", d.ID)
 	repair := "start any node that is down and wait until its replicas are in sync, then repair the blocks from other replicas: " + scrub
 	switch {
@@ -27,20 +27,20 @@ func (r *report) damageAdvice(d *placement.Disk) string {
 }
 
 // mayLackIntactReplica reports whether a disk is in a group whose disks all have unrepaired damage.
-func (r *report) mayLackIntactReplica(id ashlar.DiskID) bool {
+func (r *builder) mayLackIntactReplica(id ashlar.DiskID) bool {
 	return slices.ContainsFunc(r.v.Groups, func(g *placement.Group) bool {
 		return g.Index(id) >= 0 && !slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return !r.isDamaged(m.Disk) })
 	})
 }
 
 // isDamaged reports whether a disk has damaged blocks or missing files that are not repaired yet.
-func (r *report) isDamaged(id ashlar.DiskID) bool {
+func (r *builder) isDamaged(id ashlar.DiskID) bool {
 	d := r.v.Disks[id]
 	return d != nil && r.Disks[d.UUID].Damaged > r.Disks[d.UUID].Repaired
 }
 
 // damagedIfLost returns the damaged disks of some groups that may need one of the lost disks for their repair.
-func (r *report) damagedIfLost(groups []*placement.Group, lost func(ashlar.DiskID) bool) (disks []uint32) {
+func (r *builder) damagedIfLost(groups []*placement.Group, lost func(ashlar.DiskID) bool) (disks []uint32) {
 	// A disk keeps its former replicas until it can offer them for repairs.
 	keepsReplicas := slices.ContainsFunc(r.v.DiskIDs(), func(id ashlar.DiskID) bool {
 		return lost(id) && (!r.v.Serves(id) || r.v.Seats(id) == 0 && r.Disks[r.v.Disks[id].UUID].Chunks > 0)

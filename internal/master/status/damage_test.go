@@ -23,7 +23,7 @@ func threeDisks(members ...ashlar.DiskID) *report {
 }
 
 func TestALossCountsTheDamageOfTheRemainingReplicas(t *testing.T) {
-	damaged := func(r *report, lost ashlar.DiskID) []uint32 {
+	damaged := func(r *builder, lost ashlar.DiskID) []uint32 {
 		return r.damagedIfLost(r.v.Groups, func(id ashlar.DiskID) bool { return id == lost })
 	}
 	r := threeDisks(1, 2)

@@ -10,7 +10,7 @@ import (
 )
 
 // diskState returns the state of a disk, given its last report.
-func (r *report) diskState(d *placement.Disk, in *Disk) string {
+func (r *builder) diskState(d *placement.Disk, in *Disk) string {
 	why := d.Failed
 	if why == "" && r.v.Serves(d.ID) {
 		why = in.Error // about to be recorded
@@ -34,7 +34,7 @@ func (r *report) diskState(d *placement.Disk, in *Disk) string {
 	return healthy
 }
 
-func (r *report) diskStatus(d *placement.Disk) (wire.DiskStatus, Disk) {
+func (r *builder) diskStatus(d *placement.Disk) (wire.DiskStatus, Disk) {
 	in, known := r.Disks[d.UUID]
 	st := wire.DiskStatus{
 		ID: uint32(d.ID), Path: d.Path, UUID: fmt.Sprintf("%x", d.UUID[:]), State: r.diskState(d, &in), Error: d.Failed,
@@ -61,7 +61,7 @@ func (r *report) diskStatus(d *placement.Disk) (wire.DiskStatus, Disk) {
 
 // pathUser returns the disk that has taken over the directory of d, or 0. Among disks that are out of service,
 // the directory belongs to the one that the node has opened last.
-func (r *report) pathUser(d *placement.Disk) ashlar.DiskID {
+func (r *builder) pathUser(d *placement.Disk) ashlar.DiskID {
 	if r.v.Serves(d.ID) {
 		return 0
 	}
@@ -81,7 +81,7 @@ func (r *report) pathUser(d *placement.Disk) ashlar.DiskID {
 	return user.ID
 }
 
-func (r *report) diskList() {
+func (r *builder) diskList() {
 	counted := map[placement.FileSystemID]bool{}
 	for _, id := range r.v.DiskIDs() {
 		d := r.v.Disks[id]
@@ -97,7 +97,7 @@ func (r *report) diskList() {
 }
 
 // diskRisks reports the problems of a disk.
-func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
+func (r *builder) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 	name := diskName(st)
 	why := fmt.Sprintf("; for details: ashlar why disk %d", d.ID)
 	outOfService := func(kind, what, revive string) {

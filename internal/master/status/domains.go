@@ -15,7 +15,7 @@ import (
 var layoutRisks = []string{wire.RiskPoolOneReplica, wire.RiskMastersShareRack}
 
 // domains reports data and metadata that the loss of one failure domain would endanger.
-func (r *report) domains() {
+func (r *builder) domains() {
 	x := placement.NewExplainer(r.v, r.Reports)
 	var racked *placement.Pool
 	for _, p := range r.v.Pools {
@@ -44,7 +44,7 @@ func (r *report) domains() {
 }
 
 // exposed reports a pool that acknowledges writes on one disk during maintenance, although it need not.
-func (r *report) exposed(p *placement.Pool) {
+func (r *builder) exposed(p *placement.Pool) {
 	what, confirm := fmt.Sprintf("%d replicas", p.Replicas), fmt.Sprintf("--replicas %d", p.Replicas)
 	next := fmt.Sprintf("to keep every write on two %ss: ashlar pool set %s ", p.Domain, p.Name)
 	if p.Replicas >= wire.SafeReplicas {
@@ -68,7 +68,7 @@ func domainsDown(p *placement.Pool) string {
 
 // oneReplica reports a pool without redundancy. It is only a warning if an administrator
 // chose that, or if the pool has no second node.
-func (r *report) oneReplica(p *placement.Pool, chosen bool) {
+func (r *builder) oneReplica(p *placement.Pool, chosen bool) {
 	severity, command := warning, "ashlar pool set "+p.Name+" --replicas 2"
 	nodes := r.v.UsableDomains(p, ashlar.DomainNode)
 	next := "to keep two replicas: " + command
@@ -93,7 +93,7 @@ func (r *report) oneReplica(p *placement.Pool, chosen bool) {
 }
 
 // domainDisk reports a pool that could survive the loss of a node, but is not set to.
-func (r *report) domainDisk(p *placement.Pool) {
+func (r *builder) domainDisk(p *placement.Pool) {
 	if r.v.UsableDomains(p, ashlar.DomainNode) >= int(p.Replicas) {
 		r.risk(topic{kind: wire.RiskPoolDomainDisk, subject: p.Name}, warning,
 			fmt.Sprintf("pool %s may keep all replicas on one node, because its failure domain is disk", p.Name),
@@ -103,7 +103,7 @@ func (r *report) domainDisk(p *placement.Pool) {
 
 // sharedDrives is sharedDomains for a pool with the failure domain disk. It also reports a pool that
 // never got all its replicas, because its disks have always shared a drive.
-func (r *report) sharedDrives(p *placement.Pool, s placement.Sharing) {
+func (r *builder) sharedDrives(p *placement.Pool, s placement.Sharing) {
 	r.sharedDomains(p, s)
 	if drives := r.v.SharedDrives(p); s.Groups == 0 && len(drives) > 0 && r.v.UsableDomains(p, p.Domain) < int(p.Replicas) {
 		r.risk(topic{kind: wire.RiskDomainShared, subject: p.Name}, warning,
@@ -113,7 +113,7 @@ func (r *report) sharedDrives(p *placement.Pool, s placement.Sharing) {
 
 // sharedDomains reports replicas that share a failure domain. Like a node that is down, this is
 // a cause. The state of the groups sets the health.
-func (r *report) sharedDomains(p *placement.Pool, s placement.Sharing) {
+func (r *builder) sharedDomains(p *placement.Pool, s placement.Sharing) {
 	if s.Groups == 0 {
 		return
 	}
@@ -135,7 +135,7 @@ func (r *report) sharedDomains(p *placement.Pool, s placement.Sharing) {
 }
 
 // whyStuck says why a pool has no place for a replica, and names the ways out.
-func (r *report) whyStuck(p *placement.Pool) string {
+func (r *builder) whyStuck(p *placement.Pool) string {
 	want, have := int(p.Replicas), r.v.UsableDomains(p, p.Domain)
 	if have >= want {
 		return fmt.Sprintf("the disks of the other %ss are full or unreachable; delete data, or add a disk there", p.Domain)
@@ -161,7 +161,7 @@ func (r *report) whyStuck(p *placement.Pool) string {
 
 // masterRacks reports a rack whose loss would leave the masters without a quorum, although
 // pool p is meant to survive the loss of a rack.
-func (r *report) masterRacks(p *placement.Pool) {
+func (r *builder) masterRacks(p *placement.Pool) {
 	voters, alive, inRack := 0, 0, map[string][]string{}
 	for _, m := range r.Raft.Members {
 		if m.Learner {

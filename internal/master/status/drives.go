@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // replaceKinds are the problems that may end with the replacement of a drive.
@@ -14,7 +15,7 @@ var replaceKinds = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.Risk
 
 // drives adds the drives that the nodes have recorded to the disks, and reports failing drives. It
 // must run after diskList.
-func (r *report) drives() {
+func (r *builder) drives() {
 	names := map[string]string{} // of the drives, by disk number
 	for i := range r.s.Disks {
 		d := &r.s.Disks[i]
@@ -31,22 +32,22 @@ func (r *report) drives() {
 
 // drivesOf returns the recorded drives of a disk. The record of a disk that is out of service may be outdated, so it
 // loses the device names that disks in service now use. A drive that nothing else identifies is left out.
-func (r *report) drivesOf(st *wire.DiskStatus) (drives []ashlar.Drive) {
+func (r *builder) drivesOf(st *wire.DiskStatus) (drives []report.Drive) {
 	d := r.v.Disks[ashlar.DiskID(st.ID)]
 	if r.v.Serves(d.ID) {
 		return r.Drives[d.UUID]
 	}
-	var inUse []ashlar.Drive
+	var inUse []report.Drive
 	for id, o := range r.v.Disks {
 		if o.Node == d.Node && (r.v.Serves(id) || uint32(id) == st.PathUsedBy) {
 			inUse = append(inUse, r.Drives[o.UUID]...)
 		}
 	}
 	for _, drive := range r.Drives[d.UUID] {
-		if drive.Serial != "" && slices.ContainsFunc(inUse, func(o ashlar.Drive) bool { return o.Serial == drive.Serial }) {
+		if drive.Serial != "" && slices.ContainsFunc(inUse, func(o report.Drive) bool { return o.Serial == drive.Serial }) {
 			continue // it was formatted again, or it has another disk that works
 		}
-		if st.PathUsedBy != 0 || slices.ContainsFunc(inUse, func(o ashlar.Drive) bool { return o.Device == drive.Device }) {
+		if st.PathUsedBy != 0 || slices.ContainsFunc(inUse, func(o report.Drive) bool { return o.Device == drive.Device }) {
 			drive.Device = "" // the new disk's record may not have arrived yet
 		}
 		if drive.Device != "" || drive.Serial != "" {
@@ -56,7 +57,7 @@ func (r *report) drivesOf(st *wire.DiskStatus) (drives []ashlar.Drive) {
 	return drives
 }
 
-func driveNames(drives []ashlar.Drive) string {
+func driveNames(drives []report.Drive) string {
 	var names []string
 	for _, d := range drives {
 		names = append(names, d.String())
@@ -65,8 +66,8 @@ func driveNames(drives []ashlar.Drive) string {
 }
 
 // smartRisk reports a disk whose drive predicts its own failure.
-func (r *report) smartRisk(d *wire.DiskStatus) {
-	failing := slices.DeleteFunc(slices.Clone(d.Drives), func(drive ashlar.Drive) bool { return drive.SMART != ashlar.SMARTFailing })
+func (r *builder) smartRisk(d *wire.DiskStatus) {
+	failing := slices.DeleteFunc(slices.Clone(d.Drives), func(drive report.Drive) bool { return drive.SMART != report.SMARTFailing })
 	if len(failing) == 0 {
 		return
 	}

@@ -53,7 +53,7 @@ func Explain(f *Facts, q *wire.Explain) (*wire.Explanation, error) {
 
 // addHardware adds the status of the disks and nodes that an explanation
 // mentions.
-func (r *report) addHardware(q *wire.Explain, out *wire.Explanation, disks map[ashlar.DiskID]bool) {
+func (r *builder) addHardware(q *wire.Explain, out *wire.Explanation, disks map[ashlar.DiskID]bool) {
 	nodes := map[ashlar.NodeID]bool{}
 	for _, id := range r.v.DiskIDs() {
 		d := r.v.Disks[id]

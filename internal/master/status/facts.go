@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Facts is the input of [Report] and [Explain].
@@ -45,7 +46,7 @@ type Facts struct {
 	Sessions     []Session
 	FailingTasks []FailingTask
 
-	Drives         map[wire.UUID][]ashlar.Drive // by disk
+	Drives         map[wire.UUID][]report.Drive // by disk
 	MissedRestore  map[ashlar.NodeID]bool       // a disk of the node was missing during the last metadata restore
 	ReplicasChosen map[uint32]bool              // an administrator has set the pool's number of replicas
 	Growth         map[uint32]placement.Growth  // by pool
@@ -62,7 +63,7 @@ type Facts struct {
 	TrashBytes        map[uint32]uint64 // by pool
 	Deleting, Merging uint64            // numbers of layers
 
-	MetadataBackup *ashlar.MetadataBackupStatus
+	MetadataBackup *report.MetadataBackupStatus
 	BackupOverdue  bool
 	Capability     wire.Capability // the active one
 	Releases       []upgrade.Node
@@ -96,7 +97,7 @@ type Disk struct {
 	wire.DiskInfo
 	Age     time.Duration // of the report
 	Space   wire.DiskSpace
-	Catalog ashlar.CatalogRebuild
+	Catalog report.CatalogRebuild
 	// Restoring says that the disk has missing chunk files to restore.
 	Restoring bool
 }
@@ -149,5 +150,5 @@ func (x *Latencies) IsSlow(s latency.Subject) bool {
 type Volume struct {
 	namespace.VolumeInfo
 	Images, Snapshots int
-	Snapdir           ashlar.Snapdir
+	Snapdir           report.Snapdir
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // FilesNamed is the number of files that a problem names.
@@ -15,7 +16,7 @@ const FilesNamed = 5
 
 // DamagedFiles lists the files that have one kind of damage.
 type DamagedFiles struct {
-	Files      []ashlar.DamagedFile // only the first FilesNamed have names
+	Files      []report.DamagedFile // only the first FilesNamed have names
 	Incomplete bool                 // further files are affected
 	Awaits     []ashlar.DiskID      // absent disks that may have valid copies
 	Unnamed    bool                 // the caller may not see the names of all files
@@ -43,7 +44,7 @@ func (d *DamagedFiles) text() string {
 }
 
 // damagedFiles reports the files with unreadable or ambiguous blocks.
-func (r *report) damagedFiles() {
+func (r *builder) damagedFiles() {
 	if !r.Unreadable.isEmpty() {
 		r.risk(topic{kind: wire.RiskBlocksLost}, degraded, "blocks with no intact replica cannot be read in "+r.Unreadable.text(),
 			r.unreadableAdvice())
@@ -55,7 +56,7 @@ func (r *report) damagedFiles() {
 }
 
 // unreadableAdvice names an absent disk, preferably an awaited one. Any other may keep a former replica (I-16).
-func (r *report) unreadableAdvice() string {
+func (r *builder) unreadableAdvice() string {
 	for _, id := range slices.Concat(r.Unreadable.Awaits, r.v.DiskIDs()) {
 		if d := r.v.Disks[id]; d != nil && !r.v.Serves(id) {
 			st, _ := r.diskStatus(d)

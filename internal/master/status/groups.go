@@ -36,7 +36,7 @@ var groupNotes = []struct{ kind, state, severity, what string }{
 }
 
 // groupPage describes the groups of one page.
-func (r *report) groupPage(page *wire.GetStatusPage) (out []wire.GroupStatus) {
+func (r *builder) groupPage(page *wire.GetStatusPage) (out []wire.GroupStatus) {
 	x, failing := placement.NewExplainer(r.v, r.Reports), r.failingDisks()
 	groups := r.v.GroupsAfter(page.After)
 	for _, g := range groups[:min(len(groups), int(page.Limit))] {
@@ -50,7 +50,7 @@ func (r *report) groupPage(page *wire.GetStatusPage) (out []wire.GroupStatus) {
 	return out
 }
 
-func (r *report) groupState(g *placement.Group, pool *placement.Pool, failing map[ashlar.DiskID]bool) string {
+func (r *builder) groupState(g *placement.Group, pool *placement.Pool, failing map[ashlar.DiskID]bool) string {
 	state, _ := r.v.State(g, pool, nil)
 	if state != unavailable && slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return failing[m.Disk] }) {
 		state, _ = r.v.State(g, pool, func(d ashlar.DiskID) bool { return failing[d] })
@@ -59,7 +59,7 @@ func (r *report) groupState(g *placement.Group, pool *placement.Pool, failing ma
 }
 
 // groups reports the problems of all groups.
-func (r *report) groups() {
+func (r *builder) groups() {
 	bad, apart := map[string]*tally{}, map[string][]string{}
 	f, failing := r.Reports, r.failingDisks()
 	for _, g := range r.v.Groups {
@@ -103,7 +103,7 @@ func (r *report) groups() {
 }
 
 // failingDisks returns the disks whose failure a chunkserver has reported, but the log does not have yet.
-func (r *report) failingDisks() map[ashlar.DiskID]bool {
+func (r *builder) failingDisks() map[ashlar.DiskID]bool {
 	out := map[ashlar.DiskID]bool{}
 	for id, d := range r.v.Disks {
 		if r.v.Serves(id) && r.Disks[d.UUID].Error != "" {
@@ -116,7 +116,7 @@ func (r *report) failingDisks() map[ashlar.DiskID]bool {
 // unreachable reports whether the primary of a group cannot reach a replica
 // whose node is up. It adds the primary's node to apart, under the name of the
 // replica's node.
-func (r *report) unreachable(f *placement.Facts, g *placement.Group, apart map[string][]string) (found bool) {
+func (r *builder) unreachable(f *placement.Facts, g *placement.Group, apart map[string][]string) (found bool) {
 	primary, up := r.v.Primary(g)
 	if !up || f.Silent == nil {
 		return false
@@ -145,7 +145,7 @@ func nodesShown(names []string) string {
 
 // awaited adds the nodes and disks whose return would help a group to its
 // tally.
-func (r *report) awaited(t *tally, g *placement.Group, state string, failing map[ashlar.DiskID]bool) {
+func (r *builder) awaited(t *tally, g *placement.Group, state string, failing map[ashlar.DiskID]bool) {
 	for _, m := range g.Members {
 		if r.v.Serves(m.Disk) && !failing[m.Disk] || state == unavailable && m.State != ashlar.InSync {
 			continue
@@ -161,14 +161,14 @@ func (r *report) awaited(t *tally, g *placement.Group, state string, failing map
 }
 
 // downForLessThan reports whether a member of the group is on a node that went down less than d ago.
-func (r *report) downForLessThan(g *placement.Group, d time.Duration) bool {
+func (r *builder) downForLessThan(g *placement.Group, d time.Duration) bool {
 	return slices.ContainsFunc(g.Members, func(m ashlar.Member) bool {
 		n := r.v.Nodes[m.Node]
 		return n != nil && !n.Up && time.Duration(r.Now-n.Since) < d
 	})
 }
 
-func (r *report) nextFor(state string, t *tally) string {
+func (r *builder) nextFor(state string, t *tally) string {
 	slices.Sort(t.awaits)
 	who := strings.Join(t.awaits, ", ")
 	switch {
@@ -199,7 +199,7 @@ func (r *report) nextFor(state string, t *tally) string {
 	return "repair is waiting for a suitable disk with free space for another replica"
 }
 
-func (r *report) members(x *placement.Explainer, g *placement.Group) (out []wire.MemberStatus) {
+func (r *builder) members(x *placement.Explainer, g *placement.Group) (out []wire.MemberStatus) {
 	primary := g.Group.Primary()
 	for i, m := range g.Members {
 		ms := wire.MemberStatus{

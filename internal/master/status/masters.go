@@ -13,7 +13,7 @@ import (
 
 // addMastersAdvice returns the advice to add count masters. It names nodes that are up and are not masters yet,
 // and prefers those in a rack without a master.
-func (r *report) addMastersAdvice(advice string, count int) string {
+func (r *builder) addMastersAdvice(advice string, count int) string {
 	racks := map[string]bool{}
 	var candidates []string
 	nodes := slices.Clone(r.v.NodeIDs())
@@ -39,7 +39,7 @@ func (r *report) addMastersAdvice(advice string, count int) string {
 }
 
 // member returns the master with the given name, or nil.
-func (r *report) member(name string) *consensus.MemberStatus {
+func (r *builder) member(name string) *consensus.MemberStatus {
 	i := slices.IndexFunc(r.Raft.Members, func(m consensus.MemberStatus) bool { return m.Name == name })
 	if i < 0 {
 		return nil
@@ -48,14 +48,14 @@ func (r *report) member(name string) *consensus.MemberStatus {
 }
 
 // downAdvice returns the first step for a chunkserver that is down. Its node may still run as a master.
-func (r *report) downAdvice(name string) string {
+func (r *builder) downAdvice(name string) string {
 	if m := r.member(name); m != nil && (m.Active || m.ID == r.Raft.ID) {
 		return fmt.Sprintf("the node runs as a master, so check its log; if it has given up the chunkserver role, run `ashlar node drain %s --wait`", name)
 	}
 	return "start the node"
 }
 
-func (r *report) masters() {
+func (r *builder) masters() {
 	r.masterClocks()
 	voters, alive := 0, 0
 	for _, m := range r.Raft.Members {

@@ -25,7 +25,7 @@ const (
 )
 
 // isRepairing reports whether data is being copied to a replica.
-func (r *report) isRepairing(k Replica) bool {
+func (r *builder) isRepairing(k Replica) bool {
 	g := r.v.Group(k.Group)
 	if g == nil {
 		return false
@@ -35,7 +35,7 @@ func (r *report) isRepairing(k Replica) bool {
 }
 
 // whyUnresponsive returns why a node that is marked up may have failed, or "".
-func (r *report) whyUnresponsive(id ashlar.NodeID) string {
+func (r *builder) whyUnresponsive(id ashlar.NodeID) string {
 	switch h := r.Chunkservers[id]; {
 	case h.Disconnected:
 		return "has closed its connection"
@@ -47,7 +47,7 @@ func (r *report) whyUnresponsive(id ashlar.NodeID) string {
 	return ""
 }
 
-func (r *report) nodes() {
+func (r *builder) nodes() {
 	for _, id := range r.v.NodeIDs() {
 		n := r.v.Nodes[id]
 		st := wire.NodeStatus{
@@ -92,7 +92,7 @@ func DataDirProblems(node string, total, free uint64) []wire.Risk {
 
 // unresponsiveNode reports a node that may have failed, although its replicas
 // still count as available.
-func (r *report) unresponsiveNode(n *placement.Node, why string) {
+func (r *builder) unresponsiveNode(n *placement.Node, why string) {
 	severity := warning
 	if len(r.v.GroupsOn(n.ID)) > 0 || r.hasShards(n) {
 		severity = degraded
@@ -103,17 +103,17 @@ func (r *report) unresponsiveNode(n *placement.Node, why string) {
 		fmt.Sprintf("the node is marked down if it does not report for %s", r.Dead))
 }
 
-func (r *report) hasShards(n *placement.Node) bool {
+func (r *builder) hasShards(n *placement.Node) bool {
 	return slices.ContainsFunc(r.v.DiskIDs(), func(id ashlar.DiskID) bool { return r.v.Disks[id].Node == n.ID && r.v.Positions(id) > 0 })
 }
 
 // ago formats the age of an operation time.
-func (r *report) ago(t int64) string {
+func (r *builder) ago(t int64) string {
 	return time.Duration(r.Now - t).Round(time.Second).String()
 }
 
 // repairOutlook says when the data of a node that is down is re-replicated.
-func (r *report) repairOutlook(n *placement.Node) string {
+func (r *builder) repairOutlook(n *placement.Node) string {
 	after, seats := time.Duration(0), 0
 	for _, g := range r.v.GroupsOn(n.ID) {
 		for _, m := range g.Members {
@@ -155,7 +155,7 @@ func (r *report) repairOutlook(n *placement.Node) string {
 }
 
 // canEmptyDisks reports whether the replicas of each disk of a node fit on other disks.
-func (r *report) canEmptyDisks(n *placement.Node) bool {
+func (r *builder) canEmptyDisks(n *placement.Node) bool {
 	for id, d := range r.v.Disks {
 		if d.Node == n.ID && !r.v.CanEmpty(r.Reports, id) {
 			return false

@@ -10,14 +10,14 @@ import (
 )
 
 // isRefused reports whether a disk's node is running and the masters refuse the disk.
-func (r *report) isRefused(id ashlar.DiskID) bool {
+func (r *builder) isRefused(id ashlar.DiskID) bool {
 	d := r.v.Disks[id]
 	n := r.v.Nodes[d.Node]
 	return n != nil && slices.ContainsFunc(r.Refused[n.Name], func(o RefusedDisk) bool { return o.UUID == d.UUID })
 }
 
 // refusals adds a problem for each refused disk.
-func (r *report) refusals() {
+func (r *builder) refusals() {
 	for _, node := range slices.Sorted(maps.Keys(r.Refused)) {
 		for _, d := range r.Refused[node] {
 			t, name := topic{wire.RiskDiskRefused, node + ":" + d.Path, node}, fmt.Sprintf("the disk %s on %s", d.Path, node)

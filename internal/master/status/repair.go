@@ -6,10 +6,11 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // rules returns the repair settings of a pool.
-func (r *report) rules(p *placement.Pool) wire.Repair {
+func (r *builder) rules(p *placement.Pool) wire.Repair {
 	out := wire.Repair{Paused: p.Paused, Limit: p.RepairBytes, After: r.Reports.RepairTime(p).Seconds()}
 	if out.Limit == 0 {
 		out.Limit = placement.RepairBytesDefault
@@ -18,7 +19,7 @@ func (r *report) rules(p *placement.Pool) wire.Repair {
 }
 
 // repair adds the progress of repairs to each pool.
-func (r *report) repair() {
+func (r *builder) repair() {
 	for i, p := range r.v.Pools {
 		out, shards := &r.s.Pools[i].Repair, r.rebuilds[p.ID]
 		out.ShardSets, out.Done, out.Left = shards.Sets, shards.Done, shards.Left
@@ -34,11 +35,11 @@ func (r *report) repair() {
 		case !out.Active():
 			continue
 		case restores:
-			out.Reason = ashlar.RepairRestore
+			out.Reason = report.RepairRestore
 		case drains:
-			out.Reason = ashlar.RepairDrain
+			out.Reason = report.RepairDrain
 		default:
-			out.Reason = ashlar.RepairRebalance
+			out.Reason = report.RepairRebalance
 		}
 		if !p.Paused {
 			out.Rate, out.Time = uint64(r.speed), r.done.Seconds() // the pools share the speed
@@ -47,7 +48,7 @@ func (r *report) repair() {
 }
 
 // addProgress adds the replicas of a group that are catching up, and reports whether there are any.
-func (r *report) addProgress(out *wire.Repair, g *placement.Group) (busy bool) {
+func (r *builder) addProgress(out *wire.Repair, g *placement.Group) (busy bool) {
 	for _, m := range g.Members {
 		if m.State == ashlar.Syncing && r.v.Serves(m.Disk) {
 			x := r.progress[Replica{g.ID, m.Disk}]

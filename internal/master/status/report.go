@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/tiering"
 	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Severities of a Risk and states of a group, worst first.
@@ -31,8 +31,8 @@ var severities = []string{unavailable, atRisk, degraded, warning}
 // MissedRestorePage describes how to handle a disk that was missing during a metadata restore.
 const MissedRestorePage = "docs/operations/metadata-backup.md#a-disk-returns-after-the-restore"
 
-// report builds one status.
-type report struct {
+// builder builds one status.
+type builder struct {
 	*Facts
 	v *placement.View // short for Facts.Placement
 	s *wire.Status
@@ -44,8 +44,8 @@ type report struct {
 	done     time.Duration              // the estimated time for that, or 0
 }
 
-func newReport(f *Facts) *report {
-	r := &report{Facts: f, v: f.Placement, progress: map[Replica]wire.SyncProgress{}, s: &wire.Status{
+func newReport(f *Facts) *builder {
+	r := &builder{Facts: f, v: f.Placement, progress: map[Replica]wire.SyncProgress{}, s: &wire.Status{
 		Cluster: f.Cluster.String(), History: uint32(f.History), Leader: f.Leader,
 		Term: f.Term, Committed: f.Raft.Commit, Redundant: true, Problems: []wire.Risk{},
 	}}
@@ -125,11 +125,11 @@ func ofNode(kind, name string) topic { return topic{kind, name, name} }
 
 func ofDisk(kind string, d *wire.DiskStatus) topic { return topic{kind, fmt.Sprint(d.ID), d.Node} }
 
-func (r *report) risk(t topic, severity, what, next string) {
+func (r *builder) risk(t topic, severity, what, next string) {
 	r.s.Problems = append(r.s.Problems, wire.Risk{Severity: severity, What: what, Next: next, Kind: t.kind, Subject: t.subject, Node: t.node})
 }
 
-func (r *report) pools() {
+func (r *builder) pools() {
 	groups := map[uint32]int{}
 	for _, g := range r.v.Groups {
 		groups[g.Pool]++
@@ -150,7 +150,7 @@ func (r *report) pools() {
 }
 
 // finish sorts the problems, worst first, and sums them up.
-func (r *report) finish() {
+func (r *builder) finish() {
 	rank := func(p wire.Risk) int { return slices.Index(severities, p.Severity) }
 	slices.SortStableFunc(r.s.Problems, func(a, b wire.Risk) int {
 		if d := rank(a) - rank(b); d != 0 {
@@ -170,7 +170,7 @@ func (r *report) finish() {
 	}
 }
 
-func (r *report) sessions() {
+func (r *builder) sessions() {
 	for _, s := range r.Sessions {
 		r.s.Sessions = append(r.s.Sessions, s.SessionState)
 		if s.Fencing {
@@ -181,12 +181,12 @@ func (r *report) sessions() {
 	slices.SortFunc(r.s.Sessions, func(a, b wire.SessionState) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-func (r *report) releases() {
+func (r *builder) releases() {
 	s, problems := upgrade.Status(r.Capability, r.Releases)
 	r.s.Upgrade, r.s.Problems = s, append(r.s.Problems, problems...)
 }
 
-func (r *report) tasks() {
+func (r *builder) tasks() {
 	for _, t := range r.FailingTasks {
 		r.risk(topic{kind: wire.RiskTaskFailing, subject: t.Name}, warning,
 			fmt.Sprintf("the leader has been unable to %s for %s: %s", t.Name, t.Last.Sub(t.Since).Round(time.Second), OneLine(t.Err)),
@@ -194,7 +194,7 @@ func (r *report) tasks() {
 	}
 }
 
-func (r *report) metadataBackup() {
+func (r *builder) metadataBackup() {
 	s := r.MetadataBackup
 	if r.s.MetadataBackup = s; s == nil {
 		return
@@ -203,7 +203,7 @@ func (r *report) metadataBackup() {
 		r.risk(topic{kind: wire.RiskBackupFailed}, warning, "the last metadata backup failed: "+s.Error,
 			"free some space, or repair the disk or directory, and then run `ashlar metadata backup`")
 	}
-	if a := s.Archive; a != nil && a.State == ashlar.ArchiveGap && s.Last != "" {
+	if a := s.Archive; a != nil && a.State == report.ArchiveGap && s.Last != "" {
 		r.risk(topic{kind: wire.RiskArchiveGap}, warning, "the archive of the metadata log has a gap: "+a.Error,
 			"free some space or repair the disks if they cannot be written, and then run `ashlar metadata backup`")
 	}

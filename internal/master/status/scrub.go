@@ -7,18 +7,19 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // scrubChunkCost estimates the least that a chunkserver counts for a chunk against the bandwidth.
 const scrubChunkCost = 256 << 10
 
 // scrubs adds the state of the scrub to a status that lists the disks already.
-func (r *report) scrubs() {
+func (r *builder) scrubs() {
 	now, s := r.ClusterTime, r.Scrubs
 	if s == nil {
 		return
 	}
-	r.s.Scrub = &ashlar.ScrubStatus{Every: s.Every.Seconds(), Bandwidth: s.Bandwidth, Paused: s.Paused, Due: s.Due}
+	r.s.Scrub = &report.ScrubStatus{Every: s.Every.Seconds(), Bandwidth: s.Bandwidth, Paused: s.Paused, Due: s.Due}
 	var overdue []*wire.DiskStatus
 	for i := range r.s.Disks {
 		st := &r.s.Disks[i]

@@ -9,7 +9,7 @@ import (
 )
 
 // slowness adds latencies to the listed disks and nodes, and reports the slow ones.
-func (r *report) slowness() {
+func (r *builder) slowness() {
 	x := &r.Latencies
 	for i := range r.s.Disks {
 		d := &r.s.Disks[i]
@@ -42,7 +42,7 @@ func withFigures(what string, f latency.Finding) string {
 }
 
 // slowDisk reports a slow disk, unless it delays nothing because it has no replica.
-func (r *report) slowDisk(f latency.Finding) {
+func (r *builder) slowDisk(f latency.Finding) {
 	if !r.v.Serves(f.Disk) || r.v.Seats(f.Disk) == 0 {
 		return
 	}
@@ -54,7 +54,7 @@ func (r *report) slowDisk(f latency.Finding) {
 }
 
 // slowNode reports a node with a slow link, unless it has no replica and does not lead the masters.
-func (r *report) slowNode(f latency.Finding) {
+func (r *builder) slowNode(f latency.Finding) {
 	next := "check the node's cable, switch port and CPU load"
 	n := r.v.Nodes[r.v.NodeByName(f.Node)]
 	stores, leads := n != nil && n.Up && len(r.v.OnNode(n.ID)) > 0, f.Node == r.s.Leader

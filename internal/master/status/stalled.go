@@ -11,7 +11,7 @@ import (
 
 // stalledGroups reports the groups whose primaries are up, but do not serve them. It gives the cause
 // for the group that has waited longest.
-func (r *report) stalledGroups() {
+func (r *builder) stalledGroups() {
 	var longest wire.StalledGroup
 	count, node := 0, ""
 	for _, id := range slices.Sorted(maps.Keys(r.Stalled)) {

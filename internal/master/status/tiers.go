@@ -11,10 +11,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/tiering"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // tiers lists the cold tiers, and reports their problems. It must run after the problems of the groups are known.
-func (r *report) tiers() {
+func (r *builder) tiers() {
 	if r.Tiers == nil {
 		return
 	}
@@ -49,7 +50,7 @@ func (r *report) tiers() {
 }
 
 // shardSets reports the sets of a tier that lack redundancy.
-func (r *report) shardSets(h *tiering.Health) {
+func (r *builder) shardSets(h *tiering.Health) {
 	add := func(kind, severity, what, next string) {
 		r.s.Redundant = false
 		r.risk(topic{kind: kind, subject: h.Pool.Name}, severity, what, next)
@@ -81,7 +82,7 @@ func (r *report) shardSets(h *tiering.Health) {
 	}
 }
 
-func (r *report) unavailableShardsAdvice(absent []ashlar.DiskID) string {
+func (r *builder) unavailableShardsAdvice(absent []ashlar.DiskID) string {
 	if len(absent) == 0 { // the record of a restored or recreated set may lack them
 		absent = r.absentDisks()
 	}
@@ -93,7 +94,7 @@ func (r *report) unavailableShardsAdvice(absent []ashlar.DiskID) string {
 }
 
 // rebuildAdvice says what the repair of some sets waits for.
-func (r *report) rebuildAdvice(h *tiering.Health, t tiering.Trouble) string {
+func (r *builder) rebuildAdvice(h *tiering.Health, t tiering.Trouble) string {
 	switch {
 	case h.Pool.Paused:
 		return "shards are not rebuilt or moved while repair is paused; to continue it: ashlar repair resume " + h.Pool.Name
@@ -117,12 +118,12 @@ func lackOfDisks(h *tiering.Health) string {
 }
 
 // absentDisks returns the disks that are out of service. While there are any, no advice may call data lost.
-func (r *report) absentDisks() []ashlar.DiskID {
+func (r *builder) absentDisks() []ashlar.DiskID {
 	return slices.DeleteFunc(r.v.DiskIDs(), r.v.Serves)
 }
 
 // absentNames names some disks that are out of service, or their nodes if those are down.
-func (r *report) absentNames(disks []ashlar.DiskID) string {
+func (r *builder) absentNames(disks []ashlar.DiskID) string {
 	const most = 4
 	var names []string
 	for _, id := range disks {
@@ -141,17 +142,17 @@ func (r *report) absentNames(disks []ashlar.DiskID) string {
 }
 
 // tierPaused reports a tier whose work has stopped. It forecasts when new data fills the disks of the replicas.
-func (r *report) tierPaused(h *tiering.Health) {
+func (r *builder) tierPaused(h *tiering.Health) {
 	what := fmt.Sprintf("the cold tier of pool %s has paused in %d placement groups, because %s", h.Pool.Name, h.PausedGroups, h.Paused)
 	if c := r.v.Capacities(r.Reports)[h.Pool.ID]; !c.Partial && h.State != "removing" {
 		forecast := r.Growth[h.Pool.ID].Forecast(c.ReplicaFree)
-		space := ashlar.Capacity{Free: c.ReplicaFree, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
+		space := report.Capacity{Free: c.ReplicaFree, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
 		what += fmt.Sprintf("; new data stays on the replicas, which have %s free (%s)", config.FormatSize(space.Free), space.Outlook())
 	}
 	r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning, what, r.pauseAdvice(h))
 }
 
-func (r *report) pauseAdvice(h *tiering.Health) string {
+func (r *builder) pauseAdvice(h *tiering.Health) string {
 	absent := r.absentDisks()
 	switch {
 	case h.Pause == wire.TierGroupDegraded, h.Pause == wire.TierNoOpenSet && h.Sets.Rebuilding+h.Sets.Degraded+h.Sets.Unavailable > 0:
@@ -167,7 +168,7 @@ func (r *report) pauseAdvice(h *tiering.Health) string {
 }
 
 // addShards adds the shards to the status of a disk.
-func (r *report) addShards(d *placement.Disk, st *wire.DiskStatus) {
+func (r *builder) addShards(d *placement.Disk, st *wire.DiskStatus) {
 	if st.ShardSets = r.v.Positions(d.ID); st.ShardSets > 0 && r.Tiers != nil {
 		sum := r.Tiers.Disk(d.ID)
 		st.ShardBytes, st.ShardsDamaged, st.ShardsRepaired = sum.Bytes, sum.Damaged, sum.Repaired
@@ -175,7 +176,7 @@ func (r *report) addShards(d *placement.Disk, st *wire.DiskStatus) {
 }
 
 // contents names what keeps a disk from being emptied.
-func (r *report) contents(id ashlar.DiskID) string {
+func (r *builder) contents(id ashlar.DiskID) string {
 	if r.v.ShardsNeed(id) {
 		return "shards"
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // trust reports credentials that should no longer be valid.
-func (r *report) trust() {
+func (r *builder) trust() {
 	if r.SecretAccepted {
 		r.risk(topic{kind: wire.RiskSecretAccepted}, warning, "the cluster secret still gives full access, also to removed nodes and former administrators",
 			"give a key to each client that uses the secret, then run `ashlar trust retire-secret`")

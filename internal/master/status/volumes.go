@@ -5,9 +5,10 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
-func (r *report) volumes() {
+func (r *builder) volumes() {
 	for _, v := range r.Volumes {
 		if pool, ok := ashlar.ImagePool(v.Name); ok {
 			r.s.Images = append(r.s.Images, wire.ImagesStatus{
@@ -25,12 +26,12 @@ func (r *report) volumes() {
 }
 
 // trash adds the trash of each volume, and the deleted volumes, to the report.
-func (r *report) trash() {
-	byVolume := map[uint32]ashlar.TrashStatus{}
+func (r *builder) trash() {
+	byVolume := map[uint32]report.TrashStatus{}
 	for _, t := range r.Trashes {
-		byVolume[uint32(t.ID)] = ashlar.TrashStatus{Retention: time.Duration(t.Retention).Seconds(), Entries: t.Entries, Bytes: t.Bytes}
+		byVolume[uint32(t.ID)] = report.TrashStatus{Retention: time.Duration(t.Retention).Seconds(), Entries: t.Entries, Bytes: t.Bytes}
 		if t.Deleted != nil {
-			r.s.DeletedVolumes = append(r.s.DeletedVolumes, ashlar.DeletedVolume{
+			r.s.DeletedVolumes = append(r.s.DeletedVolumes, report.DeletedVolume{
 				ID: uint32(t.ID), Name: t.Volume.Name, Pool: t.Volume.PoolName, Deleted: time.Unix(0, t.Deleted.Time).UTC(),
 				Inodes: t.Usage.Inodes, Bytes: t.Usage.Bytes,
 			})

@@ -9,13 +9,14 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // movesMax is the most moves that the explanation of a tier lists.
 const movesMax = 64
 
 // Explain describes the sets that a query selects. Placement must have accepted the query.
-func (c *Cluster) Explain(q *wire.Explain) (all []ashlar.TierWhy) {
+func (c *Cluster) Explain(q *wire.Explain) (all []report.TierWhy) {
 	lost := func(id ashlar.DiskID) bool {
 		return slices.Contains(q.LostDisks, id) || slices.Contains(q.LostNodes, c.nodeName(id))
 	}
@@ -24,7 +25,7 @@ func (c *Cluster) Explain(q *wire.Explain) (all []ashlar.TierWhy) {
 		if len(sets) == 0 {
 			continue
 		}
-		why := ashlar.TierWhy{Pool: p.Name, Moves: c.moves(p, sets)}
+		why := report.TierWhy{Pool: p.Name, Moves: c.moves(p, sets)}
 		for _, s := range sets {
 			countState(&why.Sets, c.state(p, s))
 		}
@@ -59,8 +60,8 @@ func (c *Cluster) selected(p *pool, q *wire.Explain) []*placement.ShardSet {
 	})
 }
 
-func (c *Cluster) ifLost(p *pool, sets []*placement.ShardSet, lost func(ashlar.DiskID) bool) *ashlar.ShardLossWhy {
-	out := new(ashlar.ShardLossWhy)
+func (c *Cluster) ifLost(p *pool, sets []*placement.ShardSet, lost func(ashlar.DiskID) bool) *report.ShardLossWhy {
+	out := new(report.ShardLossWhy)
 	drives := c.v.Drives(p.Pool, func(d *placement.Disk) bool { return lost(d.ID) })
 	for _, s := range sets {
 		r := c.redundancy(s, lost)
@@ -87,8 +88,8 @@ func (c *Cluster) ifLost(p *pool, sets []*placement.ShardSet, lost func(ashlar.D
 }
 
 // moves sums up the moves of some sets. Those that cannot proceed come first.
-func (c *Cluster) moves(p *pool, sets []*placement.ShardSet) []ashlar.MoveWhy {
-	left := map[ashlar.MoveWhy]uint64{}
+func (c *Cluster) moves(p *pool, sets []*placement.ShardSet) []report.MoveWhy {
+	left := map[report.MoveWhy]uint64{}
 	for _, s := range sets {
 		misplaced := c.misplaced(p, s)
 		for position := range uint8(s.Code.Shards()) {
@@ -98,7 +99,7 @@ func (c *Cluster) moves(p *pool, sets []*placement.ShardSet) []ashlar.MoveWhy {
 		}
 	}
 	order := []string{"missing", "waiting", "copying", "leaving"}
-	all := slices.SortedFunc(maps.Keys(left), func(a, b ashlar.MoveWhy) int {
+	all := slices.SortedFunc(maps.Keys(left), func(a, b report.MoveWhy) int {
 		return cmp.Or(slices.Index(order, a.What)-slices.Index(order, b.What), cmp.Compare(a.Disk, b.Disk), cmp.Compare(a.Why, b.Why), cmp.Compare(a.Text, b.Text))
 	})
 	all = all[:min(len(all), movesMax)]
@@ -110,18 +111,18 @@ func (c *Cluster) moves(p *pool, sets []*placement.ShardSet) []ashlar.MoveWhy {
 
 // move says what becomes of a position, and how many bytes that has yet to copy. It returns the zero value if
 // the position is simply in its place.
-func (c *Cluster) move(p *pool, s *placement.ShardSet, position uint8, why cause) (_ ashlar.MoveWhy, left uint64) {
+func (c *Cluster) move(p *pool, s *placement.ShardSet, position uint8, why cause) (_ report.MoveWhy, left uint64) {
 	var member placement.Holder
 	if i := s.Member(position); i >= 0 {
 		member = s.Holders[i]
 	}
-	say := func(what, why, text string) ashlar.MoveWhy {
-		return ashlar.MoveWhy{Disk: uint32(member.Disk), Node: c.nodeName(member.Disk), What: what, Why: why, Text: text}
+	say := func(what, why, text string) report.MoveWhy {
+		return report.MoveWhy{Disk: uint32(member.Disk), Node: c.nodeName(member.Disk), What: what, Why: why, Text: text}
 	}
 	word, because := why.describe()
 	switch intact := c.hasIntactMember(s, position); {
 	case why == causeNone && intact:
-		return ashlar.MoveWhy{}, 0
+		return report.MoveWhy{}, 0
 	case !c.v.Serves(member.Disk) && c.available(s) < int(s.Code.Data):
 		return say("waiting", "lost", "too few other shards are reachable to rebuild these shards; see `ashlar status`"), 0
 	case why == causeNone && !c.v.Serves(member.Disk):
@@ -140,7 +141,7 @@ func (c *Cluster) move(p *pool, s *placement.ShardSet, position uint8, why cause
 	return say("missing", "room", fmt.Sprintf("no other disk can take some shards: %s; add a disk", needs)), 0
 }
 
-// describe returns the word for ashlar.MoveWhy.Why, and a clause.
+// describe returns the word for report.MoveWhy.Why, and a clause.
 func (c cause) describe() (word, because string) {
 	switch c {
 	case causeDrain:
@@ -155,7 +156,7 @@ func (c cause) describe() (word, because string) {
 	return "lost", "their disk is lost"
 }
 
-// fillReason returns the word for ashlar.MoveWhy.Why of a member that lacks shards.
+// fillReason returns the word for report.MoveWhy.Why of a member that lacks shards.
 func (c *Cluster) fillReason(p *pool, s *placement.ShardSet, position uint8) string {
 	for _, h := range s.Holders {
 		switch {

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // holders returns the disks with a role in any set, and how often they have it.
@@ -296,7 +297,7 @@ func TestASetOfAnOldCodeIsDeletedOnlyWhenItIsClosedAndEmpty(t *testing.T) {
 	old := w.v.Sets[0]
 	w.setTier(wire.Code{Data: 1, Parity: 1})
 	w.settle()
-	if s := w.v.Set(old.ID); s == nil || s.Epoch <= old.Epoch || w.health().Sets != (ashlar.ShardSetCounts{Open: 3, Closed: 1}) {
+	if s := w.v.Set(old.ID); s == nil || s.Epoch <= old.Epoch || w.health().Sets != (report.ShardSetCounts{Open: 3, Closed: 1}) {
 		t.Fatalf("with data, the sets are %v", w.tierMap.Sets)
 	}
 	clear(w.files)

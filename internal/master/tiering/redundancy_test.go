@@ -6,9 +6,10 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
-func (w *world) ifLost(id ashlar.DiskID) ashlar.ShardLossWhy {
+func (w *world) ifLost(id ashlar.DiskID) report.ShardLossWhy {
 	return *w.cluster().Explain(&wire.Explain{LostDisks: []ashlar.DiskID{id}})[0].Lost
 }
 

@@ -8,9 +8,10 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
-// state is the state of a set. See ashlar.ShardSetCounts.
+// state is the state of a set. See report.ShardSetCounts.
 type state uint8
 
 const (
@@ -21,13 +22,13 @@ const (
 	stateUnavailable
 )
 
-func countState(c *ashlar.ShardSetCounts, s state) {
+func countState(c *report.ShardSetCounts, s state) {
 	*[]*int{&c.Open, &c.Closed, &c.Rebuilding, &c.Degraded, &c.Unavailable}[s]++
 }
 
 // Health is the status of one tier, with the details of its problems.
 type Health struct {
-	ashlar.TierStatus
+	report.TierStatus
 	Pool *placement.Pool // it hides the name in TierStatus
 
 	// Unavailable sets have too few shards in service. Degraded sets lack some shards, and LastShards of them
@@ -134,8 +135,8 @@ func (c *Cluster) Health() (all []Health) {
 	return all
 }
 
-func (p *pool) settings() ashlar.TierStatus {
-	st := ashlar.TierStatus{Pool: p.Name, State: "unconfigured", Labels: []string{}}
+func (p *pool) settings() report.TierStatus {
+	st := report.TierStatus{Pool: p.Name, State: "unconfigured", Labels: []string{}}
 	if code := p.code(); code.Valid() {
 		st.Code = code.String()
 	}

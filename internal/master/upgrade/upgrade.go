@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // gatewayDocuments starts the names of the gateways' registrations.
@@ -144,8 +145,8 @@ func Check(tx key.Tx, name string, b wire.Build) error {
 }
 
 // Status describes the progress of an upgrade, and its problems.
-func Status(active wire.Capability, nodes []Node) (s *ashlar.UpgradeStatus, problems []wire.Risk) {
-	s = &ashlar.UpgradeStatus{Finished: active >= wire.LatestCapability, Releases: map[string]string{}, Outdated: []string{}}
+func Status(active wire.Capability, nodes []Node) (s *report.UpgradeStatus, problems []wire.Risk) {
+	s = &report.UpgradeStatus{Finished: active >= wire.LatestCapability, Releases: map[string]string{}, Outdated: []string{}}
 	for _, n := range nodes {
 		s.Releases[n.Name] = n.Release()
 		if n.Build.Capability < wire.LatestCapability && (n.Known || !s.Finished) {

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/usage"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -260,15 +261,15 @@ func (v *visit) readListing(ctx context.Context, b *fileBrowser, call Call, list
 
 // addFolderSizes gives the subdirectories their last measured sizes, and returns a sentence on the age of these.
 func (v *visit) addFolderSizes(ctx context.Context, l location, list *listing) string {
-	u, err := v.conf.Conn.Usage(ctx, ashlar.UsageQuery{Volume: l.volume, Path: l.dir})
+	u, err := v.conf.Conn.Usage(ctx, report.UsageQuery{Volume: l.volume, Path: l.dir})
 	switch {
 	case err != nil: // the files are still worth showing
 		return "The sizes of folders are unknown."
-	case u.State == ashlar.UsageCounting:
+	case u.State == report.UsageCounting:
 		return "The sizes of folders are being measured."
 	}
 	for _, e := range u.Entries {
-		if dir := list.dirs[string(e.Name)]; dir != nil && e.Kind == ashlar.UsageDirectory {
+		if dir := list.dirs[string(e.Name)]; dir != nil && e.Kind == report.UsageDirectory {
 			dir.Size, dir.sized = e.Size, true
 		}
 	}

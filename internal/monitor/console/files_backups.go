@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // backedUp is a volume or image in the backups of a job.
@@ -60,7 +61,7 @@ func (v *visit) backedUpRows(ctx context.Context, version string) (part, error) 
 		r := row{Cells: []cell{{Text: ashlar.Printable(volume), Icon: "images"}, {Text: s.job, Label: "job"}, {Text: s.time, Label: "backed up"}, {Label: "note"}}}
 		if isVolume {
 			r.Cells[0].Icon, r.Cells[0].URL = "volumes", location{volume: volume, dir: "/", in: inBackup, version: s.job + "/" + s.backup}.url()
-			if !slices.ContainsFunc(v.known.Volumes, func(live ashlar.VolumeStatus) bool { return live.Name == volume }) {
+			if !slices.ContainsFunc(v.known.Volumes, func(live report.VolumeStatus) bool { return live.Name == volume }) {
 				r.Cells[3].Text = "deleted or renamed"
 			}
 		} else {

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // How many of each the overview has room for.
@@ -138,14 +138,14 @@ func pageOf(p wire.Risk) string {
 	return pagesOf[kind]
 }
 
-// repairTitles has the heading for each value of ashlar.Repair.Reason.
+// repairTitles has the heading for each value of report.Repair.Reason.
 var repairTitles = map[string]string{
-	ashlar.RepairRestore: "Repairing pool ", ashlar.RepairDrain: "Draining disks of pool ", ashlar.RepairRebalance: "Rebalancing pool ",
+	report.RepairRestore: "Repairing pool ", report.RepairDrain: "Draining disks of pool ", report.RepairRebalance: "Rebalancing pool ",
 }
 
 func (v *visit) repair(p wire.PoolStatus) repair {
 	r, act := p.Repair, action{"Pause", "repair pause: {}"}
-	reason := cmp.Or(r.Reason, ashlar.RepairRestore)
+	reason := cmp.Or(r.Reason, report.RepairRestore)
 	out := repair{
 		Reason: reason, Title: repairTitles[reason] + p.Name, Meter: meter{table.Percent(r.Done, r.Done+r.Left), "busy"}, Until: "no estimate yet",
 		Text: fmt.Sprintf("%s, %s copied, about %s to go at %s/s", r.Subject(), config.FormatSize(r.Done), config.FormatSize(r.Left), config.FormatSize(r.Rate)),

@@ -12,14 +12,15 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/usage"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 var usageTabs = []struct {
-	by    ashlar.UsageView
+	by    report.UsageView
 	title string
 }{
-	{ashlar.UsageByDirectory, "Directories"}, {ashlar.UsageByOwner, "Owners"}, {ashlar.UsageByImage, "Images"},
-	{ashlar.UsageBySnapshot, "Snapshots"}, {ashlar.UsageByTrash, "Trash"},
+	{report.UsageByDirectory, "Directories"}, {report.UsageByOwner, "Owners"}, {report.UsageByImage, "Images"},
+	{report.UsageBySnapshot, "Snapshots"}, {report.UsageByTrash, "Trash"},
 }
 
 // usageChart is the body of the page "Used space": a bar chart with one row for each entry.
@@ -43,9 +44,9 @@ type usageBar struct {
 }
 
 // usageURL returns the address of a report.
-func usageURL(q ashlar.UsageQuery) string {
+func usageURL(q report.UsageQuery) string {
 	values := url.Values{}
-	if q.By != "" && q.By != ashlar.UsageByDirectory {
+	if q.By != "" && q.By != report.UsageByDirectory {
 		values.Set("by", string(q.By))
 	}
 	if q.Pool != "" {
@@ -59,19 +60,19 @@ func usageURL(q ashlar.UsageQuery) string {
 
 // usage makes the chart. Only administrators see directories and owners.
 func (v *visit) usage() any {
-	q := ashlar.UsageQuery{By: cmp.Or(ashlar.UsageView(v.query.Get("by")), ashlar.UsageByDirectory), Pool: v.query.Get("pool"), Limit: rowsFirst}
+	q := report.UsageQuery{By: cmp.Or(report.UsageView(v.query.Get("by")), report.UsageByDirectory), Pool: v.query.Get("pool"), Limit: rowsFirst}
 	q.Volume, q.Path, _ = strings.Cut(v.query.Get("path"), ":")
 	if q.Path = path.Clean("/" + q.Path); v.query.Has("all") {
-		q.Limit = ashlar.UsageEntriesMax
+		q.Limit = report.UsageEntriesMax
 	}
 	c := new(usageChart)
 	if !v.maySee(q) {
-		c.navigate(v, ashlar.UsageQuery{})
+		c.navigate(v, report.UsageQuery{})
 		c.Error = fmt.Sprintf("Only the role %s can see directories and owners. Your role is %s.", access.Admin, v.who.Role)
 		return c
 	}
 	c.navigate(v, q)
-	u, _, err := recall(v, fmt.Sprintf("usage %#v", q), v.needsLeader(seldom), func(ctx context.Context) (*ashlar.Usage, error) {
+	u, _, err := recall(v, fmt.Sprintf("usage %#v", q), v.needsLeader(seldom), func(ctx context.Context) (*report.Usage, error) {
 		return v.conf.Conn.Usage(ctx, q)
 	})
 	switch {
@@ -88,18 +89,18 @@ func (v *visit) usage() any {
 }
 
 // maySee reports whether the visitor may see a report.
-func (v *visit) maySee(q ashlar.UsageQuery) bool {
+func (v *visit) maySee(q report.UsageQuery) bool {
 	if v.who.Role.Includes(access.Admin) {
 		return true
 	}
-	return q.By != ashlar.UsageByOwner && (q.By != ashlar.UsageByDirectory || q.Volume == "")
+	return q.By != report.UsageByOwner && (q.By != report.UsageByDirectory || q.Volume == "")
 }
 
 // navigate adds the links to the other views and to the parent directories.
-func (c *usageChart) navigate(v *visit, q ashlar.UsageQuery) {
+func (c *usageChart) navigate(v *visit, q report.UsageQuery) {
 	for _, tab := range usageTabs {
-		to := ashlar.UsageQuery{By: tab.by, Volume: q.Volume, Pool: q.Pool}
-		if tab.by == ashlar.UsageByImage || !v.maySee(to) {
+		to := report.UsageQuery{By: tab.by, Volume: q.Volume, Pool: q.Pool}
+		if tab.by == report.UsageByImage || !v.maySee(to) {
 			to.Volume = ""
 		}
 		if v.maySee(to) {
@@ -115,7 +116,7 @@ func (c *usageChart) navigate(v *visit, q ashlar.UsageQuery) {
 			c.Pools = append(c.Pools, link{Text: p.Name, URL: usageURL(to), Current: q.Pool == p.Name})
 		}
 	}
-	to := ashlar.UsageQuery{By: q.By, Pool: q.Pool}
+	to := report.UsageQuery{By: q.By, Pool: q.Pool}
 	c.Trail = []link{{Text: "Cluster", URL: usageURL(to)}}
 	if to.Volume = q.Volume; q.Volume != "" {
 		c.Trail = append(c.Trail, link{Text: q.Volume, URL: usageURL(to)})
@@ -128,15 +129,15 @@ func (c *usageChart) navigate(v *visit, q ashlar.UsageQuery) {
 	c.Trail[len(c.Trail)-1].Current = true
 }
 
-func (c *usageChart) fill(v *visit, q ashlar.UsageQuery, u *ashlar.Usage) {
+func (c *usageChart) fill(v *visit, q report.UsageQuery, u *report.Usage) {
 	c.Notes, c.Warnings = append(usage.Legend(u.By), usage.Age(u)), usage.Warnings(u)
 	if len(u.Entries) == 0 {
 		c.Empty = "Nothing here used space at the time of the measurement."
 		return
 	}
-	amount := func(e ashlar.UsageEntry) uint64 { return e.Size }
-	if u.State == ashlar.UsageComplete {
-		amount = func(e ashlar.UsageEntry) uint64 { return e.Stored }
+	amount := func(e report.UsageEntry) uint64 { return e.Size }
+	if u.State == report.UsageComplete {
+		amount = func(e report.UsageEntry) uint64 { return e.Stored }
 	}
 	largest := uint64(1)
 	for _, e := range u.Entries {
@@ -163,38 +164,38 @@ func (c *usageChart) fill(v *visit, q ashlar.UsageQuery, u *ashlar.Usage) {
 		}
 		c.Rows = append(c.Rows, bar)
 	}
-	if len(u.Entries) > q.Limit && q.Limit < ashlar.UsageEntriesMax {
+	if len(u.Entries) > q.Limit && q.Limit < report.UsageEntriesMax {
 		c.More = v.with("all", "1")
 	}
 }
 
 // barClass returns the CSS class that gives an entry its colour.
-func barClass(kind ashlar.UsageKind) string {
+func barClass(kind report.UsageKind) string {
 	switch kind {
-	case ashlar.UsageVolume, ashlar.UsageDirectory, ashlar.UsageOwner, ashlar.UsageImages, ashlar.UsageImage:
+	case report.UsageVolume, report.UsageDirectory, report.UsageOwner, report.UsageImages, report.UsageImage:
 		return "line0"
-	case ashlar.UsageTrash, ashlar.UsageImageTrash, ashlar.UsageDeletedVolume:
+	case report.UsageTrash, report.UsageImageTrash, report.UsageDeletedVolume:
 		return "line1"
-	case ashlar.UsageSnapshots, ashlar.UsageImageSnapshots, ashlar.UsageSnapshot, ashlar.UsageVersions:
+	case report.UsageSnapshots, report.UsageImageSnapshots, report.UsageSnapshot, report.UsageVersions:
 		return "line2"
 	}
 	return "plain"
 }
 
 // drillDown returns the report that divides an entry further.
-func drillDown(q ashlar.UsageQuery, e ashlar.UsageEntry) (to ashlar.UsageQuery, ok bool) {
+func drillDown(q report.UsageQuery, e report.UsageEntry) (to report.UsageQuery, ok bool) {
 	name := string(e.Name)
 	switch {
-	case e.Kind == ashlar.UsageVolume:
-		return ashlar.UsageQuery{By: ashlar.UsageByDirectory, Volume: name}, true
-	case e.Kind == ashlar.UsageDirectory:
-		return ashlar.UsageQuery{By: ashlar.UsageByDirectory, Volume: q.Volume, Path: q.Path + "/" + name}, true
-	case e.Kind == ashlar.UsageImages:
-		return ashlar.UsageQuery{By: ashlar.UsageByImage}, true
-	case e.Kind == ashlar.UsageSnapshots && q.By == ashlar.UsageByDirectory:
-		return ashlar.UsageQuery{By: ashlar.UsageBySnapshot, Volume: name}, true
-	case e.Kind == ashlar.UsageSnapshots || e.Kind == ashlar.UsageImageSnapshots:
-		return ashlar.UsageQuery{By: ashlar.UsageBySnapshot}, true
+	case e.Kind == report.UsageVolume:
+		return report.UsageQuery{By: report.UsageByDirectory, Volume: name}, true
+	case e.Kind == report.UsageDirectory:
+		return report.UsageQuery{By: report.UsageByDirectory, Volume: q.Volume, Path: q.Path + "/" + name}, true
+	case e.Kind == report.UsageImages:
+		return report.UsageQuery{By: report.UsageByImage}, true
+	case e.Kind == report.UsageSnapshots && q.By == report.UsageByDirectory:
+		return report.UsageQuery{By: report.UsageBySnapshot, Volume: name}, true
+	case e.Kind == report.UsageSnapshots || e.Kind == report.UsageImageSnapshots:
+		return report.UsageQuery{By: report.UsageBySnapshot}, true
 	}
-	return ashlar.UsageQuery{By: ashlar.UsageByTrash}, q.By != ashlar.UsageByTrash && barClass(e.Kind) == barClass(ashlar.UsageTrash)
+	return report.UsageQuery{By: report.UsageByTrash}, q.By != report.UsageByTrash && barClass(e.Kind) == barClass(report.UsageTrash)
 }

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // usageRoute is a cluster with the volume main, in which every directory has one subdirectory.
@@ -21,11 +21,11 @@ const privateName = `<u>a&b=? "c"`
 
 func (usageRoute) Call(_ context.Context, req, reply wire.Message) (err error) {
 	m := req.(*wire.GetUsage)
-	e := ashlar.UsageEntry{Kind: ashlar.UsageVolume, Name: "main", UsageFigures: ashlar.UsageFigures{Files: 1, Stored: 10}}
+	e := report.UsageEntry{Kind: report.UsageVolume, Name: "main", UsageFigures: report.UsageFigures{Files: 1, Stored: 10}}
 	if m.Volume != "" {
-		e.Kind, e.Name = ashlar.UsageDirectory, privateName
+		e.Kind, e.Name = report.UsageDirectory, privateName
 	}
-	reply.(*wire.UsageReply).JSON, err = json.Marshal(ashlar.Usage{By: ashlar.UsageView(m.By), State: ashlar.UsageComplete, Entries: []ashlar.UsageEntry{e}})
+	reply.(*wire.UsageReply).JSON, err = json.Marshal(report.Usage{By: report.UsageView(m.By), State: report.UsageComplete, Entries: []report.UsageEntry{e}})
 	return err
 }
 

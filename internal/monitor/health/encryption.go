@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // checkEncryption must run after checkGateways.
@@ -24,7 +25,7 @@ func checkEncryption(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Ri
 // lockedAtMasters returns the locked locations of the masters that respond. A master that starts waits
 // for its node's disks, so these can be why there is no leader.
 func lockedAtMasters(ctx context.Context, c *admin.Conn, masters []MasterWord) []wire.Risk {
-	found := parallel.Map(ctx, partTimeout, masters, func(ctx context.Context, m MasterWord) (all []ashlar.StorageLocation) {
+	found := parallel.Map(ctx, partTimeout, masters, func(ctx context.Context, m MasterWord) (all []report.StorageLocation) {
 		var report wire.EncryptionReport
 		if !m.Answers || plumbing.Wire(c).Ask(ctx, m.Addr, &wire.GetEncryption{}, &report) != nil || json.Unmarshal(report.Locations, &all) != nil {
 			return nil
@@ -41,9 +42,9 @@ func encryptionRisks(e *admin.Encryption, disks []wire.DiskStatus) (out []wire.R
 	for _, l := range e.Locations {
 		risk := wire.Risk{Severity: "warning", Subject: ashlar.Printable(l.Node + ":" + l.Path), Node: l.Node, What: l.String()}
 		switch {
-		case l.State == ashlar.LocationLocked:
+		case l.State == report.LocationLocked:
 			risk.Kind, risk.Next = wire.RiskEncryptionLocked, "unlock and mount the device, and check its key server; a disk then rejoins automatically"
-		case l.State != ashlar.LocationEncrypted && l.Kind != ashlar.LocationNode && e.Required:
+		case l.State != report.LocationEncrypted && l.Kind != report.LocationNode && e.Required:
 			risk.Kind, risk.What = wire.RiskEncryptionMissing, "the cluster requires encryption at rest, but "+risk.What
 			risk.Next = encryptAdvice(l, disks) + "; to allow unencrypted storage: ashlar encryption require off --force"
 		default:
@@ -55,9 +56,9 @@ func encryptionRisks(e *admin.Encryption, disks []wire.DiskStatus) (out []wire.R
 }
 
 // encryptAdvice names a replacement for a disk in service, because a drain needs a spare failure domain.
-func encryptAdvice(l ashlar.StorageLocation, disks []wire.DiskStatus) string {
+func encryptAdvice(l report.StorageLocation, disks []wire.DiskStatus) string {
 	for _, d := range disks {
-		if l.Kind == ashlar.LocationDisk && d.Node == l.Node && d.Path == l.Path && (d.State == "ok" || d.State == "full") {
+		if l.Kind == report.LocationDisk && d.Node == l.Node && d.Path == l.Path && (d.State == "ok" || d.State == "full") {
 			return fmt.Sprintf("mount an encrypted disk on %s and run: ashlar disk replace %d DIRECTORY", d.Node, d.ID)
 		}
 	}

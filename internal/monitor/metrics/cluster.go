@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -175,7 +176,7 @@ func (s *scrape) nodes(st *wire.Status) {
 		}
 		for _, drive := range d.Drives {
 			if drive.SMART != "" {
-				s.flag(driveFailing, drive.SMART == ashlar.SMARTFailing, d.Node, labels[1], drive.Device, drive.Serial)
+				s.flag(driveFailing, drive.SMART == report.SMARTFailing, d.Node, labels[1], drive.Device, drive.Serial)
 			}
 		}
 		if d.Age >= 0 {
@@ -192,7 +193,7 @@ func (s *scrape) nodes(st *wire.Status) {
 	}
 }
 
-func (s *scrape) metadataBackup(b *ashlar.MetadataBackupStatus) {
+func (s *scrape) metadataBackup(b *report.MetadataBackupStatus) {
 	if b == nil {
 		return
 	}
@@ -201,7 +202,7 @@ func (s *scrape) metadataBackup(b *ashlar.MetadataBackupStatus) {
 	s.add(backupCopies, float64(b.Copies))
 	if a := b.Archive; a != nil {
 		s.add(archiveCopies, float64(len(a.Disks)))
-		if s.count(archiveSize, a.Bytes); a.State != ashlar.ArchiveOff {
+		if s.count(archiveSize, a.Bytes); a.State != report.ArchiveOff {
 			s.count(archiveLag, a.Lag)
 		}
 	}

@@ -1,12 +1,12 @@
 package metrics
 
 import (
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 var (
-	locationStates = []string{ashlar.LocationEncrypted, ashlar.LocationPlain, ashlar.LocationLocked, ashlar.LocationUnknown}
+	locationStates = []string{report.LocationEncrypted, report.LocationPlain, report.LocationLocked, report.LocationUnknown}
 
 	encryptionRequired  = ofCluster.gauge("ashlar_encryption_required", "1 if the cluster requires encryption at rest.")
 	encryptionLocations = ofCluster.gauge("ashlar_encryption_locations", "Number of the node's storage locations in each state"+oneOf(locationStates), "node", "state")

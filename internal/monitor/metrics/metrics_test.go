@@ -17,7 +17,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
@@ -27,6 +26,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 var update = flag.Bool("update", false, "write docs/reference/metrics.md")
@@ -53,11 +53,11 @@ func everything() (Config, *health.Report) {
 			Disks: []wire.DiskStatus{
 				{ID: 1, LastScrub: time.Unix(1e9, 0), Latency: 0.001, State: "ok", Total: 9, Free: 1, Labels: []string{"ssd"}}, {ID: 2, State: "ok", Total: 9, Free: 2, Inodes: 5}, {ID: 3, State: "failed", Total: 9, Free: 4, Labels: []string{"ssd"}},
 			},
-			Pools: []wire.PoolStatus{{Name: "all", Capacity: &ashlar.Capacity{Total: 9, Free: 1, FullIn: 60}}, {Name: "fast", Labels: []string{"ssd"}}}, Groups: []wire.GroupStatus{{Pool: "all", State: "read-only"}},
+			Pools: []wire.PoolStatus{{Name: "all", Capacity: &report.Capacity{Total: 9, Free: 1, FullIn: 60}}, {Name: "fast", Labels: []string{"ssd"}}}, Groups: []wire.GroupStatus{{Pool: "all", State: "read-only"}},
 			Volumes: []wire.VolumeStatus{{Name: "v"}}, Images: []wire.ImagesStatus{{Pool: "all"}},
 
-			MetadataBackup: &ashlar.MetadataBackupStatus{Archive: &ashlar.MetadataArchiveStatus{State: ashlar.ArchiveOK}, Last: "b"},
-			Upgrade:        &ashlar.UpgradeStatus{Releases: map[string]string{"n1": "0.12.0"}}, Sessions: []wire.SessionState{{Release: "0.12.0"}},
+			MetadataBackup: &report.MetadataBackupStatus{Archive: &report.MetadataArchiveStatus{State: report.ArchiveOK}, Last: "b"},
+			Upgrade:        &report.UpgradeStatus{Releases: map[string]string{"n1": "0.12.0"}}, Sessions: []wire.SessionState{{Release: "0.12.0"}},
 		},
 		BackupJobs: []job.Status{{State: job.State{Last: job.Entry{ID: "b"}, Verified: time.Unix(1e9, 0)}}},
 
@@ -67,9 +67,9 @@ func everything() (Config, *health.Report) {
 			List: []admin.Address{{Net: floats}}, Nodes: map[string]state.AddressNode{"n1": {Has: map[netip.Addr]state.AddressClaim{floats.Addr(): {}}}},
 		}},
 	}
-	r.Encryption = &admin.Encryption{Locations: []ashlar.StorageLocation{{Node: "n1", State: "plain"}, {Node: "n1", State: "plain"}}}
-	r.Tiers = []ashlar.TierStatus{{Pool: "all", State: admin.TierFlushing, UsableBytes: 9, SavedBytes: 6, BacklogBytes: 4, Sets: ashlar.ShardSetCounts{Degraded: 2}}}
-	r.Disks[0].Drives = []ashlar.Drive{{Device: "/dev/sdb", SMART: ashlar.SMARTFailing}}
+	r.Encryption = &admin.Encryption{Locations: []report.StorageLocation{{Node: "n1", State: "plain"}, {Node: "n1", State: "plain"}}}
+	r.Tiers = []report.TierStatus{{Pool: "all", State: admin.TierFlushing, UsableBytes: 9, SavedBytes: 6, BacklogBytes: 4, Sets: report.ShardSetCounts{Degraded: 2}}}
+	r.Disks[0].Drives = []report.Drive{{Device: "/dev/sdb", SMART: report.SMARTFailing}}
 	return Config{
 		Meter: m,
 		State: func(context.Context) State {

@@ -1,8 +1,8 @@
 package metrics
 
 import (
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 var (
@@ -24,7 +24,7 @@ var (
 	tierRebuild    = ofCluster.gauge("ashlar_tier_rebuild_bytes", "Size of the shards that have yet to be rebuilt or moved.", "pool")
 )
 
-func (s *scrape) tiers(all []ashlar.TierStatus) {
+func (s *scrape) tiers(all []report.TierStatus) {
 	for _, t := range all {
 		s.state(tierState, tierStates, t.State, t.Pool)
 		s.flag(tierPaused, t.Paused != "", t.Pool)

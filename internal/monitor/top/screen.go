@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // What a Screen can show, each by the key of its first letter, and how it can sort.
@@ -144,7 +145,7 @@ func summary(f *Frame) []line {
 	return out
 }
 
-func tierLine(t ashlar.TierStatus) line {
+func tierLine(t report.TierStatus) line {
 	l := linef("", "tier of %s: %s replicated, %s encoded, %s saved, backlog %s", t.Pool,
 		config.FormatSize(t.HotBytes), config.FormatSize(t.ColdBytes), config.FormatSize(t.SavedBytes), config.FormatSize(t.BacklogBytes))
 	if t.Paused != "" {

@@ -10,10 +10,10 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // busy has 50 clients, of which the later move more data, and words wherever users choose them.
@@ -25,7 +25,7 @@ func busy(t *testing.T, words string) *Frame {
 			Health: "at risk",
 			Disks:  []wire.DiskStatus{{Node: "n1", Path: words, State: "ok"}},
 			Pools:  []wire.PoolStatus{{Name: words, Repair: wire.Repair{Groups: 1, Time: 90}}},
-			Tiers:  []ashlar.TierStatus{{Pool: words, SavedBytes: 3 << 30, Paused: words}},
+			Tiers:  []report.TierStatus{{Pool: words, SavedBytes: 3 << 30, Paused: words}},
 		},
 		Events: []admin.Event{{Subject: words, Cause: words}},
 		past:   activity.History(t.Context(), nil, nil, time.Minute, 6),

@@ -6,43 +6,43 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // labels has the text for each kind of entry. A * stands for the entry's name.
-var labels = map[ashlar.UsageKind]string{
-	ashlar.UsageVolume:         "*:/",
-	ashlar.UsageDirectory:      "*/",
-	ashlar.UsageFiles:          "(files in this directory)",
-	ashlar.UsageVersions:       "(old object versions)",
-	ashlar.UsageUploads:        "(unfinished uploads)",
-	ashlar.UsageOpen:           "(open files without a name)",
-	ashlar.UsageOwner:          "uid *",
-	ashlar.UsageImages:         "images in pool *",
-	ashlar.UsageSnapshots:      "snapshots of *",
-	ashlar.UsageImageSnapshots: "image snapshots in pool *",
-	ashlar.UsageShared:         "(shared, or being deleted)",
-	ashlar.UsageTrash:          "trash of *",
-	ashlar.UsageImageTrash:     "image trash of pool *",
-	ashlar.UsageDeletedVolume:  "deleted volume *",
-	ashlar.UsageErasing:        "(volumes being erased)",
-	ashlar.UsageOther:          "(others)",
+var labels = map[report.UsageKind]string{
+	report.UsageVolume:         "*:/",
+	report.UsageDirectory:      "*/",
+	report.UsageFiles:          "(files in this directory)",
+	report.UsageVersions:       "(old object versions)",
+	report.UsageUploads:        "(unfinished uploads)",
+	report.UsageOpen:           "(open files without a name)",
+	report.UsageOwner:          "uid *",
+	report.UsageImages:         "images in pool *",
+	report.UsageSnapshots:      "snapshots of *",
+	report.UsageImageSnapshots: "image snapshots in pool *",
+	report.UsageShared:         "(shared, or being deleted)",
+	report.UsageTrash:          "trash of *",
+	report.UsageImageTrash:     "image trash of pool *",
+	report.UsageDeletedVolume:  "deleted volume *",
+	report.UsageErasing:        "(volumes being erased)",
+	report.UsageOther:          "(others)",
 }
 
 // Table returns one row for each entry, and a last row with the total. The first column has the names.
-func Table(u *ashlar.Usage) *table.Table {
+func Table(u *report.Usage) *table.Table {
 	columns := []string{"name", "files", "size", "stored", "share"}
 	switch u.By {
-	case ashlar.UsageByImage:
+	case report.UsageByImage:
 		columns = []string{"name", "size", "stored", "share"}
-	case ashlar.UsageBySnapshot:
+	case report.UsageBySnapshot:
 		columns = []string{"name", "size", "frees", "share"}
-	case ashlar.UsageByTrash:
+	case report.UsageByTrash:
 		columns = []string{"name", "files", "size", "stored", "frees"}
 	}
 	t := table.New(columns...)
-	add := func(label string, e ashlar.UsageEntry) {
+	add := func(label string, e report.UsageEntry) {
 		row := []any{label}
 		for _, column := range columns[1:] {
 			c := cell(u, e, column)
@@ -58,21 +58,21 @@ func Table(u *ashlar.Usage) *table.Table {
 			add(string(e.Name), e)
 		}
 	}
-	add("total", ashlar.UsageEntry{UsageFigures: u.Total})
+	add("total", report.UsageEntry{UsageFigures: u.Total})
 	return t
 }
 
-func cell(u *ashlar.Usage, e ashlar.UsageEntry, column string) table.Cell {
-	hasSize := e.Files > 0 || e.Kind == ashlar.UsageSnapshot
+func cell(u *report.Usage, e report.UsageEntry, column string) table.Cell {
+	hasSize := e.Files > 0 || e.Kind == report.UsageSnapshot
 	switch {
 	case column == "files" && hasSize:
 		return table.Of(e.Files)
 	case column == "size" && hasSize:
 		return table.Size(e.Size)
 	case column == "files" || column == "size":
-	case u.State != ashlar.UsageComplete:
+	case u.State != report.UsageComplete:
 		return table.Of("?")
-	case column == "stored" || column == "frees" && u.By == ashlar.UsageBySnapshot:
+	case column == "stored" || column == "frees" && u.By == report.UsageBySnapshot:
 		return table.Size(e.Stored)
 	case column == "frees" && e.Frees != nil:
 		return table.Size(*e.Frees)
@@ -83,35 +83,35 @@ func cell(u *ashlar.Usage, e ashlar.UsageEntry, column string) table.Cell {
 }
 
 // Legend says what the columns of a view count.
-func Legend(by ashlar.UsageView) []string {
+func Legend(by report.UsageView) []string {
 	const size, stored = "SIZE is the logical size, including holes.", "STORED is the data on the disks, without replicas. Shared data counts once."
 	switch by {
-	case ashlar.UsageBySnapshot:
+	case report.UsageBySnapshot:
 		return []string{size, "FREES is the stored data, without replicas, that deleting only this snapshot would free."}
-	case ashlar.UsageByTrash:
+	case report.UsageByTrash:
 		return []string{size, stored, "FREES is the stored data that emptying this trash would free. Snapshots or clones keep the rest."}
 	}
 	return []string{size, stored}
 }
 
 // Age says when the figures were measured.
-func Age(u *ashlar.Usage) string {
+func Age(u *report.Usage) string {
 	text := "Measured just now."
 	if age := time.Duration(u.Age * float64(time.Second)); age >= time.Second {
 		text = fmt.Sprintf("Measured %s ago.", age.Round(time.Second))
 	}
-	if u.Measuring && u.State == ashlar.UsageComplete {
+	if u.Measuring && u.State == report.UsageComplete {
 		text += fmt.Sprintf(" A new measurement is %d%% done.", u.Percent)
 	}
 	return text
 }
 
 // Warnings lists the reasons for which figures are missing or inexact.
-func Warnings(u *ashlar.Usage) (list []string) {
+func Warnings(u *report.Usage) (list []string) {
 	switch u.State {
-	case ashlar.UsageCounting:
+	case report.UsageCounting:
 		list = append(list, fmt.Sprintf("The leader has counted %d%% of the files so far. The figures of directories and owners are still too low.", u.Percent))
-	case ashlar.UsageSizes:
+	case report.UsageSizes:
 		list = append(list, fmt.Sprintf("The leader has measured the stored data of %d%% of the files so far.", u.Percent))
 	}
 	if u.MissingGroups > 0 {

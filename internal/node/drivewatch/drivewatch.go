@@ -20,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -36,7 +37,7 @@ const (
 // Cluster is the node's connection to the masters.
 type Cluster interface {
 	ashlar.DocumentStore
-	Status(context.Context) (*ashlar.Status, error)
+	Status(context.Context) (*report.Status, error)
 }
 
 // Config configures the watcher of a node. All fields are required.
@@ -51,8 +52,8 @@ type Config struct {
 // watcher has the functions that read the machine as fields, so that tests can replace them.
 type watcher struct {
 	Config
-	drivesOf  func(dir string) []ashlar.Drive
-	readSMART func(context.Context, ashlar.Drive) (_ ashlar.Drive, asleep bool)
+	drivesOf  func(dir string) []report.Drive
+	readSMART func(context.Context, report.Drive) (_ report.Drive, asleep bool)
 }
 
 // Run keeps the records of a node's disks up to date until ctx ends.
@@ -78,7 +79,7 @@ func (w *watcher) run(ctx context.Context) {
 
 // watch examines one disk periodically, and also when the disk fails or returns.
 func (w *watcher) watch(ctx context.Context, d chunkserver.OpenDisk) {
-	var drives []ashlar.Drive
+	var drives []report.Drive
 	for ctx.Err() == nil {
 		inService := w.inService(d)
 		if inService {
@@ -101,7 +102,7 @@ func (w *watcher) inService(d chunkserver.OpenDisk) bool {
 }
 
 // drivesOfDisk returns the drives under a disk. It returns none if the disk was unmounted.
-func drivesOfDisk(dir string) []ashlar.Drive {
+func drivesOfDisk(dir string) []report.Drive {
 	m, err := drive.MountOf(dir)
 	if isDisk, _ := chunkstore.Formatted(vfs.OS, dir); err != nil || !isDisk {
 		return nil
@@ -111,13 +112,13 @@ func drivesOfDisk(dir string) []ashlar.Drive {
 
 // reading is the result of one query of a drive.
 type reading struct {
-	ashlar.Drive
+	report.Drive
 	asleep bool
 }
 
 // examine queries the drives of a disk. If the disk is out of service, a replacement drive may have
 // taken over a device name. examine then returns nothing.
-func (w *watcher) examine(ctx context.Context, drives []ashlar.Drive, inService bool) (out []reading) {
+func (w *watcher) examine(ctx context.Context, drives []report.Drive, inService bool) (out []reading) {
 	for _, d := range drives {
 		var r reading
 		r.Drive, r.asleep = w.readSMART(ctx, d)
@@ -131,15 +132,15 @@ func (w *watcher) examine(ctx context.Context, drives []ashlar.Drive, inService 
 
 // publish updates the record of a disk, and adds an event for each change of a SMART state.
 func (w *watcher) publish(ctx context.Context, disk chunkserver.OpenDisk, readings []reading) error {
-	var changed []ashlar.Drive
-	err := state.Change(ctx, w.Cluster, wire.DrivesPrefix(w.Node)+disk.UUID, func(record *[]ashlar.Drive) {
+	var changed []report.Drive
+	err := state.Change(ctx, w.Cluster, wire.DrivesPrefix(w.Node)+disk.UUID, func(record *[]report.Drive) {
 		previous := *record
 		*record, changed = nil, nil
 		for _, r := range readings {
 			was := find(previous, r.Drive)
 			now := merge(was, r)
 			*record = append(*record, now)
-			if now.SMART != was.SMART && now.SMART != "" && (was.SMART != "" || now.SMART != ashlar.SMARTOK) {
+			if now.SMART != was.SMART && now.SMART != "" && (was.SMART != "" || now.SMART != report.SMARTOK) {
 				changed = append(changed, now)
 			}
 		}
@@ -157,23 +158,23 @@ func (w *watcher) publish(ctx context.Context, disk chunkserver.OpenDisk, readin
 
 // find returns the earlier record of a drive, or the zero value. Device names can change at a reboot,
 // so the name counts only if the drive has not reported a serial number.
-func find(record []ashlar.Drive, d ashlar.Drive) ashlar.Drive {
+func find(record []report.Drive, d report.Drive) report.Drive {
 	for _, was := range record {
 		if d.Serial != "" && was.Serial == d.Serial || d.Serial == "" && was.Device == d.Device {
 			return was
 		}
 	}
-	return ashlar.Drive{}
+	return report.Drive{}
 }
 
 // merge completes a reading with the earlier record of the drive. A sleeping drive keeps its state.
 // So does a failing drive that no longer answers smartctl.
-func merge(was ashlar.Drive, r reading) ashlar.Drive {
+func merge(was report.Drive, r reading) report.Drive {
 	if r.SMART != "" || was.Device == "" {
 		return r.Drive
 	}
 	was.Device = r.Device
-	if was.SMART != ashlar.SMARTFailing && (!r.asleep || was.SMART == "") {
+	if was.SMART != report.SMARTFailing && (!r.asleep || was.SMART == "") {
 		was.SMART, was.SMARTDetail = "", r.SMARTDetail
 	}
 	return was
@@ -195,7 +196,7 @@ func (w *watcher) prune(ctx context.Context) error {
 	}
 	for _, r := range records {
 		uuid := strings.TrimPrefix(r.Name, prefix)
-		if slices.ContainsFunc(st.Disks, func(d ashlar.DiskStatus) bool { return d.Node == w.Node && d.UUID == uuid }) {
+		if slices.ContainsFunc(st.Disks, func(d report.DiskStatus) bool { return d.Node == w.Node && d.UUID == uuid }) {
 			continue // the disk has failed or is missing
 		}
 		if err := w.Cluster.PutDocuments(ctx, ashlar.Document{Name: r.Name, Version: r.Version}); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // machine is a node with the disks a and b, on the drives /dev/a and /dev/b, and its cluster.
@@ -24,7 +25,7 @@ type machine struct {
 
 	mu      sync.Mutex
 	disks   []chunkserver.OpenDisk
-	known   []ashlar.DiskStatus
+	known   []report.DiskStatus
 	mounted map[string]string  // devices by directory
 	smart   map[string]reading // by device; a missing one hangs
 	events  []string
@@ -34,15 +35,15 @@ func newMachine(t *testing.T) *machine {
 	m := &machine{t: t, mounted: map[string]string{}, smart: map[string]reading{}}
 	for i, name := range []string{"a", "b"} {
 		m.disks = append(m.disks, chunkserver.OpenDisk{ID: ashlar.DiskID(i + 1), UUID: name, Path: name})
-		m.known = append(m.known, ashlar.DiskStatus{Node: "n1", UUID: name})
+		m.known = append(m.known, report.DiskStatus{Node: "n1", UUID: name})
 		m.mounted[name] = "/dev/" + name
-		m.smart["/dev/"+name] = reading{Drive: ashlar.Drive{Serial: "S" + name, SMART: ashlar.SMARTOK}}
+		m.smart["/dev/"+name] = reading{Drive: report.Drive{Serial: "S" + name, SMART: report.SMARTOK}}
 	}
 	return m
 }
 
-func (m *machine) Status(context.Context) (*ashlar.Status, error) {
-	return &ashlar.Status{Disks: m.known}, nil
+func (m *machine) Status(context.Context) (*report.Status, error) {
+	return &report.Status{Disks: m.known}, nil
 }
 
 func (m *machine) locked(f func()) {
@@ -60,11 +61,11 @@ func (m *machine) boot() (stop func()) {
 		return out
 	}
 	w.Report = func(_ context.Context, e wire.Event) { m.locked(func() { m.events = append(m.events, e.What) }) }
-	w.drivesOf = func(dir string) (out []ashlar.Drive) {
-		m.locked(func() { out = []ashlar.Drive{{Device: m.mounted[dir], Serial: m.smart[m.mounted[dir]].Serial}} })
+	w.drivesOf = func(dir string) (out []report.Drive) {
+		m.locked(func() { out = []report.Drive{{Device: m.mounted[dir], Serial: m.smart[m.mounted[dir]].Serial}} })
 		return out
 	}
-	w.readSMART = func(ctx context.Context, d ashlar.Drive) (ashlar.Drive, bool) {
+	w.readSMART = func(ctx context.Context, d report.Drive) (report.Drive, bool) {
 		var r reading
 		var responds bool
 		if m.locked(func() { r, responds = m.smart[d.Device] }); !responds {
@@ -90,7 +91,7 @@ func (m *machine) after(change func()) {
 
 func (m *machine) expect(want string) {
 	m.t.Helper()
-	records, err := state.ReadAll[[]ashlar.Drive](m.t.Context(), m, wire.DrivesPrefix("n1"))
+	records, err := state.ReadAll[[]report.Drive](m.t.Context(), m, wire.DrivesPrefix("n1"))
 	got := ""
 	for _, d := range slices.Concat(records...) {
 		got += fmt.Sprintf("%s %s;", d.Serial, d.SMARTText())
@@ -106,7 +107,7 @@ func TestADeadDiskKeepsItsDriveUntilItIsRemoved(t *testing.T) {
 		stop := m.boot()
 		m.expect("Sa ok;Sb ok;")
 		m.after(func() { // the directory now leads to another drive, and a new drive has the old name
-			m.disks[1].Failed, m.mounted["b"], m.smart["/dev/b"] = true, "/dev/a", reading{Drive: ashlar.Drive{Serial: "new", SMART: ashlar.SMARTOK}}
+			m.disks[1].Failed, m.mounted["b"], m.smart["/dev/b"] = true, "/dev/a", reading{Drive: report.Drive{Serial: "new", SMART: report.SMARTOK}}
 		})
 		m.expect("Sa ok;Sb ok;")
 		stop()
@@ -126,12 +127,12 @@ func TestAStateOutlastsStandbyAndEachChangeIsOneEvent(t *testing.T) {
 		m := newMachine(t)
 		defer m.boot()()
 		m.after(func() {
-			m.smart["/dev/a"] = reading{ashlar.Drive{Serial: "Sa", SMARTDetail: "standby"}, true}
-			m.smart["/dev/b"] = reading{Drive: ashlar.Drive{Serial: "Sb", SMART: ashlar.SMARTFailing}}
+			m.smart["/dev/a"] = reading{report.Drive{Serial: "Sa", SMARTDetail: "standby"}, true}
+			m.smart["/dev/b"] = reading{Drive: report.Drive{Serial: "Sb", SMART: report.SMARTFailing}}
 		})
 		m.expect("Sa ok;Sb failing;")
 		_, before, _ := m.Documents(t.Context(), "")
-		m.after(func() { m.smart["/dev/b"] = reading{Drive: ashlar.Drive{SMARTDetail: "no such device"}} })
+		m.after(func() { m.smart["/dev/b"] = reading{Drive: report.Drive{SMARTDetail: "no such device"}} })
 		m.expect("Sa ok;Sb failing;")
 		if _, now, _ := m.Documents(t.Context(), ""); now != before {
 			t.Error("a record was written although nothing has changed")

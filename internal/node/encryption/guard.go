@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Guard applies the cluster's settings to the storage of one node.
@@ -52,9 +53,9 @@ func (g *Guard) remember(e drive.Encryption) {
 func (g *Guard) Check(dir string) error {
 	e := g.machine.survey().Path(dir)
 	switch {
-	case e.State == ashlar.LocationLocked:
+	case e.State == report.LocationLocked:
 		return g.machine.lockedError(e)
-	case e.State != ashlar.LocationEncrypted && g.settings.Load().Required:
+	case e.State != report.LocationEncrypted && g.settings.Load().Required:
 		return fmt.Errorf("the cluster requires encryption at rest, but the state of %s is %s: %s; put it on LUKS, or run `ashlar encryption require off --force`",
 			dir, e.State, e.Detail)
 	}
@@ -69,7 +70,7 @@ func (g *Guard) Report(ctx context.Context) (_ wire.Message, err error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	found := make(chan []ashlar.StorageLocation, 1)
+	found := make(chan []report.StorageLocation, 1)
 	go func() {
 		found <- g.machine.Locations(g.conf())
 		<-g.examining

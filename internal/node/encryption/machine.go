@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Machine examines the storage of a machine.
@@ -51,7 +51,7 @@ func (m Machine) noteOf(mountPoint string) string {
 // remember notes the mount point of an encrypted path. The path then counts as locked while nothing is
 // mounted there, even if the system's configuration does not mention the mount.
 func (m Machine) remember(e drive.Encryption) error {
-	if e.State != ashlar.LocationEncrypted || e.MountPoint == "/" || m.notes == "" {
+	if e.State != report.LocationEncrypted || e.MountPoint == "/" || m.notes == "" {
 		return nil
 	}
 	note := m.noteOf(e.MountPoint)
@@ -66,7 +66,7 @@ func (m Machine) remember(e drive.Encryption) error {
 
 // detail adds the note of a locked mount point, which an administrator must delete to stop using it.
 func (m Machine) detail(e drive.Encryption) string {
-	if e.State == ashlar.LocationLocked && m.notes != "" {
+	if e.State == report.LocationLocked && m.notes != "" {
 		if _, err := os.Stat(m.noteOf(e.MountPoint)); err == nil {
 			return e.Detail + " (noted in " + m.noteOf(e.MountPoint) + ")"
 		}
@@ -81,7 +81,7 @@ const UnlockAdvice = "unlock and mount the device, and check its key server; if 
 func (m Machine) CheckUnlocked(paths ...string) error {
 	s := m.survey()
 	for _, path := range paths {
-		if e := s.Path(path); e.State == ashlar.LocationLocked {
+		if e := s.Path(path); e.State == report.LocationLocked {
 			return m.lockedError(e)
 		}
 	}
@@ -95,7 +95,7 @@ func (m Machine) lockedError(e drive.Encryption) error {
 // CheckKeyStorage fails unless a data directory, a secret file and the swap space are encrypted.
 func (m Machine) CheckKeyStorage(data, secretFile string) error {
 	for _, l := range m.Locations(&config.Serve{Data: data, SecretFile: secretFile}) {
-		if l.State != ashlar.LocationEncrypted {
+		if l.State != report.LocationEncrypted {
 			return fmt.Errorf("the cluster requires encryption at rest, but %v", l)
 		}
 	}
@@ -103,31 +103,31 @@ func (m Machine) CheckKeyStorage(data, secretFile string) error {
 }
 
 // Locations examines all places where a node stores data.
-func (m Machine) Locations(c *config.Serve) (all []ashlar.StorageLocation) {
+func (m Machine) Locations(c *config.Serve) (all []report.StorageLocation) {
 	add := func(kind string, e drive.Encryption) {
-		l := ashlar.StorageLocation{Node: c.Name, Kind: kind, Path: e.Path, State: e.State, Detail: m.detail(e)}
+		l := report.StorageLocation{Node: c.Name, Kind: kind, Path: e.Path, State: e.State, Detail: m.detail(e)}
 		if !slices.Contains(all, l) {
 			all = append(all, l)
 		}
 	}
 	s := m.survey()
-	add(ashlar.LocationData, s.Path(c.Data))
+	add(report.LocationData, s.Path(c.Data))
 	if c.SecretFile != "" {
 		if e := s.Path(c.SecretFile); !e.InMemory {
-			add(ashlar.LocationSecret, e)
+			add(report.LocationSecret, e)
 		}
 	}
 	for _, d := range c.Disks {
-		add(ashlar.LocationDisk, s.Path(d.Path))
+		add(report.LocationDisk, s.Path(d.Path))
 		if d.Catalog != "" {
-			add(ashlar.LocationCatalog, s.Path(d.Catalog))
+			add(report.LocationCatalog, s.Path(d.Catalog))
 		}
 	}
 	for _, e := range s.Swap() {
-		add(ashlar.LocationSwap, e)
+		add(report.LocationSwap, e)
 	}
 	return all
 }
 
 // RootIsPlain reports whether the root file system is known to lack encryption.
-func (m Machine) RootIsPlain() bool { return m.survey().Path("/").State == ashlar.LocationPlain }
+func (m Machine) RootIsPlain() bool { return m.survey().Path("/").State == report.LocationPlain }

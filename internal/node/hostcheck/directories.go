@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/node/encryption"
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // freeMin is the free space below which a directory is reported. It is the smallest default reserve
@@ -182,11 +182,11 @@ func checkDrives(ctx context.Context, f *Findings, dir string) {
 		d, _ = drive.ReadSMART(ctx, d)
 		what := fmt.Sprintf("%s is on drive %s, with the SMART state %s", dir, d, d.SMARTText())
 		switch {
-		case d.SMART == ashlar.SMARTOK:
+		case d.SMART == report.SMARTOK:
 			f.OKf("%s", what)
-		case d.SMART == ashlar.SMARTFailing:
+		case d.SMART == report.SMARTFailing:
 			f.Addf(Error, "replace the drive; if it holds data, `ashlar status` shows the steps", "%s", what)
-		case d.SMART == ashlar.SMARTWarning:
+		case d.SMART == report.SMARTWarning:
 			f.Addf(Warning, "watch the values with `smartctl -a "+d.Device+"`, and replace the drive if they rise", "%s", what)
 		case d.SMARTDetail == drive.NoSmartctl:
 			f.Addf(Note, "to be warned of failing drives, install the package smartmontools", "%s", what)

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/node/encryption"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func (h Host) checkEncryption(_ context.Context, f *Findings) {
@@ -18,9 +18,9 @@ func (h Host) checkEncryption(_ context.Context, f *Findings) {
 }
 
 // judgeEncryption objects to unencrypted locations only on a node that is meant to be encrypted.
-func judgeEncryption(f *Findings, all []ashlar.StorageLocation, required, rootIsPlain bool) {
-	if !required && !slices.ContainsFunc(all, func(l ashlar.StorageLocation) bool {
-		return l.State == ashlar.LocationEncrypted || l.State == ashlar.LocationLocked
+func judgeEncryption(f *Findings, all []report.StorageLocation, required, rootIsPlain bool) {
+	if !required && !slices.ContainsFunc(all, func(l report.StorageLocation) bool {
+		return l.State == report.LocationEncrypted || l.State == report.LocationLocked
 	}) {
 		f.OKf("this node does not use encryption at rest")
 		return
@@ -28,9 +28,9 @@ func judgeEncryption(f *Findings, all []ashlar.StorageLocation, required, rootIs
 	for _, l := range all {
 		l.Node = ""
 		switch {
-		case l.State == ashlar.LocationEncrypted:
+		case l.State == report.LocationEncrypted:
 			f.OKf("%v", l)
-		case l.State == ashlar.LocationLocked:
+		case l.State == report.LocationLocked:
 			f.Addf(Error, encryption.UnlockAdvice, "%v", l)
 		case required:
 			f.Addf(Error, "put it on LUKS, or run `ashlar encryption require off --force`", "the cluster requires encryption at rest, but %v", l)

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Pool has the settings of a pool.
@@ -56,7 +57,7 @@ var Pools = field.NewTable(func(p *Pool) field.Fields {
 })
 
 // PoolOf returns the settings in the status of a pool, which lacks ImageTrash.
-func PoolOf(s *ashlar.PoolStatus) Pool {
+func PoolOf(s *report.PoolStatus) Pool {
 	return Pool{
 		Name: s.Name, Replicas: uint8(s.Replicas), WriteMin: uint8(s.WriteMin), Domain: s.Domain, Labels: s.Labels,
 		RepairAfter: FromSeconds(s.Repair.After), RepairBandwidth: s.Repair.Limit,
@@ -105,7 +106,7 @@ var Tiers = field.NewTable(func(t *Tier) field.Fields {
 })
 
 // TierOf returns the settings in the status of a tier. Code is empty if the tier has no settings.
-func TierOf(s ashlar.TierStatus) Tier {
+func TierOf(s report.TierStatus) Tier {
 	o := admin.TierOptionsOf(s)
 	if o.Code == (admin.TierCode{}) {
 		return Tier{Pool: s.Pool}

@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Volume has the settings of a volume.
@@ -22,7 +23,7 @@ type Volume struct {
 	Mode string `json:"mode"`
 	// Trash is nil for the default of a new volume.
 	Trash   *time.Duration `json:"trash"`
-	Snapdir ashlar.Snapdir `json:"snapdir"`
+	Snapdir report.Snapdir `json:"snapdir"`
 }
 
 // Volumes describes a volume.
@@ -37,7 +38,7 @@ var Volumes = field.NewTable(func(v *Volume) field.Fields {
 			Help: "permissions of the root directory, in octal",
 		},
 		{
-			Var: &v.Snapdir, Flag: "snapdir", Is: field.Kept, Omitted: "hidden", Choices: words(ashlar.SnapdirHidden, ashlar.SnapdirVisible),
+			Var: &v.Snapdir, Flag: "snapdir", Is: field.Kept, Omitted: "hidden", Choices: words(report.SnapdirHidden, report.SnapdirVisible),
 			Help: "whether listings show /.snapshots: hidden or visible",
 		},
 		{
@@ -57,7 +58,7 @@ var Volumes = field.NewTable(func(v *Volume) field.Fields {
 })
 
 // VolumeOf returns the settings in the status of a volume, which lacks those of the root directory.
-func VolumeOf(s *ashlar.VolumeStatus) Volume {
+func VolumeOf(s *report.VolumeStatus) Volume {
 	return Volume{
 		Name: s.Name, Pool: s.Pool, ChunkSize: s.ChunkSize, StripeWidth: uint8(s.StripeWidth), StripeUnit: s.StripeUnit,
 		Trash: new(FromSeconds(s.Trash.Retention)), Snapdir: s.Snapdir,

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // NarrowedACL reports a first rule of the other kind in a target's ACL. It looks like a grant, but locks hosts out.
@@ -74,7 +74,7 @@ func TargetDisruptions(was, now *admin.Target) (d Disruptions) {
 
 // SourceChange describes a change to the files or images of the LUNs that selects returns true for. what completes
 // "LUN 1 of target T ...". The change needs --force if a host that sees such a LUN is logged in.
-func SourceChange(targets []admin.Target, selects func(source string) bool, what string, sessions func() ([]ashlar.TargetSession, error)) (e Effects) {
+func SourceChange(targets []admin.Target, selects func(source string) bool, what string, sessions func() ([]report.TargetSession, error)) (e Effects) {
 	var d Disruptions
 	for _, t := range targets {
 		for i := range t.LUNs {
@@ -107,7 +107,7 @@ func (d Disruptions) WithoutNotices() Disruptions {
 }
 
 // Effects names the hosts that the disruptions affect. It calls sessions only if there is a disruption.
-func (d Disruptions) Effects(sessions func() ([]ashlar.TargetSession, error)) (e Effects) {
+func (d Disruptions) Effects(sessions func() ([]report.TargetSession, error)) (e Effects) {
 	if len(d) == 0 {
 		return nil
 	}

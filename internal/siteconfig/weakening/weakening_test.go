@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/exportfs"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // The outcomes of a comparison.
@@ -143,11 +144,11 @@ func TestWeakerTargetsAreFound(t *testing.T) {
 }
 
 func TestOnlyTheHostsThatAChangeAffectsAreNamed(t *testing.T) {
-	sessions := func() ([]ashlar.TargetSession, error) {
-		return []ashlar.TargetSession{
-			{Target: "t", Initiator: "iqn.a", Connections: []ashlar.TargetConnection{{From: "10.0.0.1:5"}}},
-			{Target: "t", Initiator: "iqn.b", Connections: []ashlar.TargetConnection{{From: "10.0.0.2:5"}}},
-			{Target: "other", Initiator: "iqn.c", Connections: []ashlar.TargetConnection{{From: "10.0.0.3:5"}}},
+	sessions := func() ([]report.TargetSession, error) {
+		return []report.TargetSession{
+			{Target: "t", Initiator: "iqn.a", Connections: []report.TargetConnection{{From: "10.0.0.1:5"}}},
+			{Target: "t", Initiator: "iqn.b", Connections: []report.TargetConnection{{From: "10.0.0.2:5"}}},
+			{Target: "other", Initiator: "iqn.c", Connections: []report.TargetConnection{{From: "10.0.0.3:5"}}},
 		}, nil
 	}
 	for name, c := range map[string]struct {
@@ -177,7 +178,7 @@ func TestOnlyTheHostsThatAChangeAffectsAreNamed(t *testing.T) {
 		if needsForce := len(e.WithoutNotices()) > 0; hosts != c.hosts || needsForce != c.needsForce {
 			t.Errorf("%s: got %v", name, e)
 		}
-		unknown := d.Effects(func() ([]ashlar.TargetSession, error) { return nil, ashlar.Unreachable })
+		unknown := d.Effects(func() ([]report.TargetSession, error) { return nil, ashlar.Unreachable })
 		if (len(unknown) > 0) != (c.hosts != "") {
 			t.Errorf("%s, without an answer from the gateways: got %v", name, unknown)
 		}

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Encryption is the encryption at rest of a path or of a swap space.
 type Encryption struct {
 	Path   string
-	State  string // such as ashlar.LocationEncrypted
+	State  string // such as report.LocationEncrypted
 	Detail string
 	// MountPoint is where the file system of an encrypted path is mounted, or that of a locked path is missing.
 	MountPoint string
@@ -52,7 +52,7 @@ func (s *Survey) Path(path string) Encryption {
 	resolved := resolve(s.root, given)
 	m, ok := findMount(s.table, resolved)
 	if !ok {
-		return Encryption{Path: path, State: ashlar.LocationUnknown, Detail: "the mount table does not list its file system"}
+		return Encryption{Path: path, State: report.LocationUnknown, Detail: "the mount table does not list its file system"}
 	}
 	e, locked := s.locked(given, resolved, m)
 	if !locked {
@@ -165,11 +165,11 @@ func (p *cryptPaths) result(whyUnknown string) Encryption {
 	}
 	switch {
 	case len(p.plain) > 0:
-		return Encryption{State: ashlar.LocationPlain, Detail: "no dm-crypt above " + list(p.plain)}
+		return Encryption{State: report.LocationPlain, Detail: "no dm-crypt above " + list(p.plain)}
 	case p.unknown || len(p.encrypted) == 0:
-		return Encryption{State: ashlar.LocationUnknown, Detail: whyUnknown}
+		return Encryption{State: report.LocationUnknown, Detail: whyUnknown}
 	}
-	return Encryption{State: ashlar.LocationEncrypted, Detail: "on " + list(p.encrypted)}
+	return Encryption{State: report.LocationEncrypted, Detail: "on " + list(p.encrypted)}
 }
 
 // attribute returns the value of a sysfs file, or "" if the device lacks it.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const mountTable = `32 2 254:0 / / rw,relatime - ext4 /dev/vda rw
@@ -111,7 +111,7 @@ func TestTheSMARTStateComesFromTheReportWhateverTheExitStatus(t *testing.T) {
 	fakeSmartctl(t, `[ "$2" = --nocheck=standby ] && echo "$REPORT"; exit 8`)
 	for _, c := range reports {
 		t.Setenv("REPORT", c.report)
-		d, asleep := ReadSMART(t.Context(), ashlar.Drive{Device: "/dev/none"})
+		d, asleep := ReadSMART(t.Context(), report.Drive{Device: "/dev/none"})
 		if d.SMARTText() != c.want || asleep != strings.Contains(c.report, "STANDBY") {
 			t.Errorf("%s: got %q, asleep %v, want %q", c.report, d.SMARTText(), asleep, c.want)
 		}
@@ -122,7 +122,7 @@ func TestAMissingOrHangingSmartctlLeavesTheStateUnknown(t *testing.T) {
 	for script, want := range map[string]string{"": NoSmartctl, "exec /bin/sleep 600": "smartctl timed out"} {
 		fakeSmartctl(t, script)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		d, _ := ReadSMART(ctx, ashlar.Drive{Device: "/dev/none", Serial: "S1"})
+		d, _ := ReadSMART(ctx, report.Drive{Device: "/dev/none", Serial: "S1"})
 		cancel()
 		if d.SMART != "" || d.SMARTDetail != want || d.Serial != "S1" {
 			t.Errorf("got %+v, want %q", d, want)
@@ -153,7 +153,7 @@ func FuzzOutsideTextBecomesOnePrintableLine(f *testing.F) {
 		findMount(text, "/srv/a")
 		var r smartReport
 		_ = json.Unmarshal([]byte(text), &r) // a partly decoded report must be harmless too
-		d := r.apply(ashlar.Drive{})
+		d := r.apply(report.Drive{})
 		for _, s := range []string{serialPage(text), d.Model, d.Serial, d.SMARTDetail} {
 			if len(s) > textMax || strings.TrimSpace(s) != clean(s) {
 				t.Errorf("got %q", s)

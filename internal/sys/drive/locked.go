@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // expectedMount is a file system that belongs on a directory.
@@ -62,10 +62,10 @@ func (s *Survey) locked(given, resolved string, m Mount) (_ Encryption, ok bool)
 			continue
 		}
 		if e.file == "" {
-			return Encryption{State: ashlar.LocationLocked, Detail: "the encrypted file system on " + dir + " is not mounted", MountPoint: dir}, true
+			return Encryption{State: report.LocationLocked, Detail: "the encrypted file system on " + dir + " is not mounted", MountPoint: dir}, true
 		}
 		if s.mayBeEncrypted(e.source) {
-			return Encryption{State: ashlar.LocationLocked, Detail: clean(e.source) + " from " + e.file + " is not mounted on " + dir, MountPoint: dir}, true
+			return Encryption{State: report.LocationLocked, Detail: clean(e.source) + " from " + e.file + " is not mounted on " + dir, MountPoint: dir}, true
 		}
 	}
 	return Encryption{}, false
@@ -88,8 +88,8 @@ func (s *Survey) mayBeEncrypted(source string) bool {
 		return false
 	}
 	if strings.HasPrefix(source, "/dev/") {
-		if state := examineDevice(s.device(source)).State; state != ashlar.LocationUnknown {
-			return state == ashlar.LocationEncrypted
+		if state := examineDevice(s.device(source)).State; state != report.LocationUnknown {
+			return state == report.LocationEncrypted
 		}
 	}
 	return s.usesLUKS()

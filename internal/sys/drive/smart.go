@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // smartctlTimeout is the time after which smartctl is killed.
@@ -22,7 +22,7 @@ const NoSmartctl = "smartctl is not installed"
 // ReadSMART returns d with its SMART state, and with the model and serial number that are printed on
 // the drive's label. It does not wake a drive that is in standby, and then sets asleep. If the
 // state is unknown, SMARTDetail gives the reason.
-func ReadSMART(ctx context.Context, d ashlar.Drive) (_ ashlar.Drive, asleep bool) {
+func ReadSMART(ctx context.Context, d report.Drive) (_ report.Drive, asleep bool) {
 	ctx, cancel := context.WithTimeout(ctx, smartctlTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "smartctl", "--json", "--nocheck=standby", "--info", "--health", "--attributes", d.Device)
@@ -71,18 +71,18 @@ type smartReport struct {
 	GrownDefects uint64 `json:"scsi_grown_defect_list"`
 }
 
-func (r *smartReport) apply(d ashlar.Drive) ashlar.Drive {
+func (r *smartReport) apply(d report.Drive) report.Drive {
 	d.Model, d.Serial = cmp.Or(clean(r.Model), d.Model), cmp.Or(clean(r.Serial), d.Serial)
 	detail := strings.Join(r.defects(), ", ")
 	switch passed := r.Status.Passed; {
 	case passed == nil:
 		d.SMART, detail = "", cmp.Or(r.message(), "the drive does not report a SMART state")
 	case !*passed:
-		d.SMART, detail = ashlar.SMARTFailing, cmp.Or(detail, "the drive fails its self-assessment")
+		d.SMART, detail = report.SMARTFailing, cmp.Or(detail, "the drive fails its self-assessment")
 	case detail != "":
-		d.SMART = ashlar.SMARTWarning
+		d.SMART = report.SMARTWarning
 	default:
-		d.SMART = ashlar.SMARTOK
+		d.SMART = report.SMARTOK
 	}
 	d.SMARTDetail = clean(detail)
 	return d

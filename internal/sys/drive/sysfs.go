@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // Drives returns the drives under a file system, without their SMART state. It returns none for a
 // file system that has no block device of its own, such as tmpfs, ZFS or NFS.
-func (m Mount) Drives() []ashlar.Drive { return sysfs("/sys").drives(m) }
+func (m Mount) Drives() []report.Drive { return sysfs("/sys").drives(m) }
 
 // sysfs is the directory on which sysfs is mounted.
 type sysfs string
@@ -29,17 +29,17 @@ func (s sysfs) path(names ...string) string {
 	return filepath.Join(append([]string{string(s)}, names...)...)
 }
 
-func (s sysfs) drives(m Mount) []ashlar.Drive {
+func (s sysfs) drives(m Mount) []report.Drive {
 	var dirs []string
 	for _, device := range s.devices(m) {
 		dirs = append(dirs, wholeDevices(device, stackMax)...)
 	}
 	slices.Sort(dirs)
-	var out []ashlar.Drive
+	var out []report.Drive
 	for _, dir := range slices.Compact(dirs) {
 		d := describe(dir)
 		// With multipath, one drive has several devices.
-		if d.Serial == "" || !slices.ContainsFunc(out, func(o ashlar.Drive) bool { return o.Serial == d.Serial && o.Model == d.Model }) {
+		if d.Serial == "" || !slices.ContainsFunc(out, func(o report.Drive) bool { return o.Serial == d.Serial && o.Model == d.Model }) {
 			out = append(out, d)
 		}
 	}
@@ -82,12 +82,12 @@ func wholeDevices(link string, depth int) (out []string) {
 }
 
 // describe reads the identity of a whole device.
-func describe(dir string) ashlar.Drive {
+func describe(dir string) report.Drive {
 	read := func(name string) string {
 		b, _ := os.ReadFile(filepath.Join(dir, name)) // each kind of device has only some of the files
 		return string(b)
 	}
-	d := ashlar.Drive{
+	d := report.Drive{
 		Device: "/dev/" + strings.ReplaceAll(filepath.Base(dir), "!", "/"),
 		Model:  clean(read("device/model")),
 		// The files are those of virtio, of NVMe and MMC, and of SCSI and SATA.

@@ -9,11 +9,11 @@ import (
 	"io"
 	"os"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile/agefile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // EncryptedExtension follows the name of a backup file that is encrypted.
@@ -44,7 +44,7 @@ func Open(file *os.File, privateKeys func() (repository.Identities, error)) (io.
 }
 
 // Fetch writes a backup to a file, and encrypts it if there are public keys.
-func Fetch(ctx context.Context, a *admin.Conn, b *ashlar.MetadataBackup, file *os.File, keys []string, p admin.StepProgress) error {
+func Fetch(ctx context.Context, a *admin.Conn, b *report.MetadataBackup, file *os.File, keys []string, p admin.StepProgress) error {
 	if len(keys) == 0 {
 		return a.FetchMetadataBackup(ctx, b, file, p)
 	}
@@ -62,7 +62,7 @@ type encryptingFile struct {
 
 	file   *os.File
 	keys   []string
-	backup *ashlar.MetadataBackup
+	backup *report.MetadataBackup
 }
 
 func (f *encryptingFile) Truncate(size int64) (err error) {

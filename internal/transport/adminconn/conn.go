@@ -8,10 +8,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // DefaultTimeout bounds one request. It leaves time for a leader election.
@@ -40,7 +40,7 @@ type Options struct {
 	Ring    *trust.Ring    // the caller's credentials; may be nil
 	Node    string         // host:port of the node on the caller's machine, or ""
 	Volume  string         // default volume of the caller's client file
-	Status  *ashlar.Status // if set, Conn.Status returns it and does not ask the leader
+	Status  *report.Status // if set, Conn.Status returns it and does not ask the leader
 }
 
 // Conn sends administrative requests over a Route. It is safe for concurrent use.

@@ -5,11 +5,12 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Status returns the state of the cluster. The placement groups of a large cluster come in several
 // pages, which are from slightly different times.
-func (c *Conn) Status(ctx context.Context) (*ashlar.Status, error) {
+func (c *Conn) Status(ctx context.Context) (*report.Status, error) {
 	if c.opts.Status != nil {
 		return c.opts.Status, nil
 	}
@@ -25,14 +26,14 @@ func (c *Conn) Status(ctx context.Context) (*ashlar.Status, error) {
 }
 
 // Summary is Status for callers that do not need the list of placement groups.
-func (c *Conn) Summary(ctx context.Context) (*ashlar.Status, error) {
+func (c *Conn) Summary(ctx context.Context) (*report.Status, error) {
 	if c.opts.Status != nil {
 		return c.opts.Status, nil
 	}
 	return c.statusPage(ctx, &wire.GetStatusPage{})
 }
 
-func (c *Conn) statusPage(ctx context.Context, q *wire.GetStatusPage) (*ashlar.Status, error) {
+func (c *Conn) statusPage(ctx context.Context, q *wire.GetStatusPage) (*report.Status, error) {
 	var r wire.StatusReply
 	if err := c.Do(ctx, q, &r); err != nil {
 		return nil, err

@@ -3,7 +3,6 @@ package masterconn
 import (
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -11,7 +10,7 @@ import (
 // not know that question, recalls it all the same.
 func TestLeasesAreRecalledByLeadersOldAndNew(t *testing.T) {
 	t.Parallel()
-	want := wire.Recall{Number: 1, Inode: 7, Keep: ashlar.LeaseShared}
+	want := wire.Recall{Number: 1, Inode: 7, Keep: wire.LeaseShared}
 	moving := wire.Moving{Inode: 7, Parent: 2, Name: "new"}
 	for _, knows := range []bool{true, false} {
 		f := newFakes(t, 1)

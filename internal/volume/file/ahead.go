@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Reading ahead of streams that leave parts out: so many bytes, then as many so much
@@ -95,7 +95,7 @@ func (h *Handle) fromAhead(ctx context.Context, p []byte, off uint64) (n int, ok
 	if h.flags&Direct != 0 || !h.regular(off, uint64(len(p))) {
 		return 0, false
 	}
-	x := h.i.fs.UseNow(h.i.id, ashlar.LeaseShared)
+	x := h.i.fs.UseNow(h.i.id, wire.LeaseShared)
 	if x == nil {
 		return 0, false
 	}
@@ -149,7 +149,7 @@ func (h *Handle) goAhead(x *names.Lease, off uint64, n int64) (have *early) {
 // readAhead reads what nobody has asked for yet. It waits for no lease.
 func (i *inode) readAhead(a *early) {
 	defer close(a.done)
-	x := i.fs.UseNow(i.id, ashlar.LeaseShared)
+	x := i.fs.UseNow(i.id, wire.LeaseShared)
 	if x == nil {
 		return
 	}

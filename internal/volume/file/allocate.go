@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Allocate sees to it that [off, off+n) can be written: there is as much free
@@ -186,7 +187,7 @@ func (i *inode) changedTo(ctx context.Context, t *term, end uint64, keep bool) e
 // with hole, has none, its end included. found is false if there is none, or
 // off is not below the size.
 func (h *Handle) Seek(ctx context.Context, off uint64, hole bool) (at uint64, found bool, err error) {
-	err = h.reading(ctx, h.demand(ashlar.LeaseShared, 0, 0), func() (err error) {
+	err = h.reading(ctx, h.demand(wire.LeaseShared, 0, 0), func() (err error) {
 		at, found, err = h.i.seek(ctx, off, hole)
 		return err
 	})
@@ -240,7 +241,7 @@ func (h *Handle) copyFrom(ctx context.Context, src *Handle, srcOff, off, n uint6
 	if err := src.i.patched(ctx); err != nil {
 		return 0, err
 	}
-	t, done, err := h.useBoth(ctx, src, ashlar.LeaseShared)
+	t, done, err := h.useBoth(ctx, src, wire.LeaseShared)
 	if err != nil {
 		return 0, err
 	}
@@ -280,7 +281,7 @@ func (h *Handle) copyFrom(ctx context.Context, src *Handle, srcOff, off, n uint6
 
 // useBoth gets the leases for a copy: of the lower inode first, as everybody
 // does. mode is that of the source.
-func (h *Handle) useBoth(ctx context.Context, src *Handle, mode ashlar.LeaseMode) (t *term, end func(), err error) {
+func (h *Handle) useBoth(ctx context.Context, src *Handle, mode wire.LeaseMode) (t *term, end func(), err error) {
 	if src.i == h.i {
 		return h.change(ctx)
 	}

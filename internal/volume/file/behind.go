@@ -60,7 +60,7 @@ type closed struct {
 // mayWait tells whether a file is one of those that are written behind their close.
 func (i *inode) mayWait(flags Flags) bool {
 	fs := i.fs
-	if !fs.o.WriteBehind || flags&(Write|Through) != Write || fs.Holds(i.id) != ashlar.LeaseExclusive {
+	if !fs.o.WriteBehind || flags&(Write|Through) != Write || fs.Holds(i.id) != wire.LeaseExclusive {
 		return false
 	}
 	i.mu.Lock()

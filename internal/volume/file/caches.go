@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // rewriteFor is how long after that a write may reach this process that was in the
@@ -62,7 +63,7 @@ func (h *Handle) IsFilling(off, n uint64) bool {
 // PinLease gets the exclusive lease for a write of n bytes at off, and keeps it until unpin is called.
 // No other client can write between the writes of that time.
 func (h *Handle) PinLease(ctx context.Context, off, n uint64) (unpin func(), err error) {
-	end, err := h.use(ctx, ashlar.LeaseExclusive, off, n)
+	end, err := h.use(ctx, wire.LeaseExclusive, off, n)
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func TestDroppingGoesAroundPagesOfWhoWaits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	end, err := i.use(t.Context(), names.Demand{Mode: ashlar.LeaseShared, Span: names.Span{Off: 0, End: 4096}, Paged: true})
+	end, err := i.use(t.Context(), names.Demand{Mode: wire.LeaseShared, Span: names.Span{Off: 0, End: 4096}, Paged: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestDroppingGoesAroundPagesOfWhoWaits(t *testing.T) {
 	h := fs.handle(i, Read|Write)
 	go func() {
 		before := h.Drops()
-		end, err := i.use(t.Context(), names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: 8192, End: 8200}, Paged: true})
+		end, err := i.use(t.Context(), names.Demand{Mode: wire.LeaseExclusive, Span: names.Span{Off: 8192, End: 8200}, Paged: true})
 		if err == nil {
 			end()
 		}
@@ -58,9 +58,9 @@ func TestDroppingGoesAroundPagesOfWhoWaits(t *testing.T) {
 		}
 		wrote <- err
 	}()
-	namestest.Until(t, "it waits", func() bool { return g.Asked(ashlar.LeaseExclusive) })
+	namestest.Until(t, "it waits", func() bool { return g.Asked(wire.LeaseExclusive) })
 	began := time.Now()
-	fs.Recall(7, ashlar.LeaseNone)
+	fs.Recall(7, wire.LeaseNone)
 	if took := time.Since(began); took >= names.DropMax {
 		t.Errorf("given back after %v", took)
 	}
@@ -88,7 +88,7 @@ func TestDroppingGoesAroundPagesOfWhoWaits(t *testing.T) {
 func TestAttributesAreToldWhileAnOpenIsUnderWay(t *testing.T) {
 	fs := leasedFS(t, &namestest.Leader{}, nil)
 	var e wire.Entry
-	if err := fs.Do(t.Context(), ashlar.Cred{Checked: true}, &wire.AcquireLease{Inode: 7, Mode: ashlar.LeaseShared}, &e); err != nil {
+	if err := fs.Do(t.Context(), ashlar.Cred{Checked: true}, &wire.AcquireLease{Inode: 7, Mode: wire.LeaseShared}, &e); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := fs.hold(t.Context(), 7, Read); err != nil {
@@ -111,7 +111,7 @@ func TestADropBeforeAWriteArrivedIsReported(t *testing.T) {
 	if h.DroppedSince(h.Drops()) {
 		t.Error("a drop is reported, but there was none")
 	}
-	use := func(mode ashlar.LeaseMode) {
+	use := func(mode wire.LeaseMode) {
 		t.Helper()
 		end, err := i.use(t.Context(), names.Demand{Mode: mode, Span: names.Span{Off: 8192, End: 8200}, Paged: true})
 		if err != nil {
@@ -119,12 +119,12 @@ func TestADropBeforeAWriteArrivedIsReported(t *testing.T) {
 		}
 		end()
 	}
-	use(ashlar.LeaseShared)
-	fs.Recall(7, ashlar.LeaseNone) // the write is in its page, and on its way here
+	use(wire.LeaseShared)
+	fs.Recall(7, wire.LeaseNone) // the write is in its page, and on its way here
 	fs.Returned([]ashlar.Inode{7})
-	use(ashlar.LeaseShared) // the page is read again, without it
-	before := h.Drops()     // and now it is here
-	use(ashlar.LeaseExclusive)
+	use(wire.LeaseShared) // the page is read again, without it
+	before := h.Drops()   // and now it is here
+	use(wire.LeaseExclusive)
 	if !h.DroppedSince(before) {
 		t.Error("the drop is not reported")
 	}

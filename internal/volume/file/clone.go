@@ -93,7 +93,7 @@ func (h *Handle) CloneFrom(ctx context.Context, src *Handle, srcOff, off, n uint
 		return err
 	}
 	// A freeze recalls the source's other leases, whose holders may be waiting for these.
-	t, end, err := h.useBoth(ctx, src, ashlar.LeaseExclusive)
+	t, end, err := h.useBoth(ctx, src, wire.LeaseExclusive)
 	if err != nil {
 		return err
 	}

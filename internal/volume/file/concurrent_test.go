@@ -216,9 +216,9 @@ func TestARemovalDuringADowngradeUpdatesTheCachedName(t *testing.T) {
 		mkdirByLeader(t, fs, "removed")
 		_, err := fs.SetAttr(ctx, root, &wire.SetAttr{Inode: filetest.Root, Valid: wire.SetMode, Mode: 0o777})
 		ok(t, errors.Join(err, fs.SyncNames(ctx)))
-		use := fs.UseNow(filetest.Root, ashlar.LeaseExclusive) // delays the end of the downgrade
+		use := fs.UseNow(filetest.Root, wire.LeaseExclusive) // delays the end of the downgrade
 		var downgrade sync.WaitGroup
-		downgrade.Go(func() { fs.Recall(filetest.Root, ashlar.LeaseShared) })
+		downgrade.Go(func() { fs.Recall(filetest.Root, wire.LeaseShared) })
 		synctest.Wait()
 
 		_, err = fs.Remove(ctx, root, filetest.Root, "removed", true)

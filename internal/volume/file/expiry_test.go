@@ -86,7 +86,7 @@ func TestOthersWaitUntilAnAbandonedWriteCannotArrive(t *testing.T) {
 			t.Fatal("the sync of an abandoned write succeeded")
 		}
 		abandoned := time.Now()
-		soft.Recall(h.Inode(), ashlar.LeaseShared)
+		soft.Recall(h.Inode(), wire.LeaseShared)
 		if waited := time.Since(abandoned); waited < object.LateWriteMax {
 			t.Errorf("the lease was returned after %v, while the write could still be applied", waited)
 		}
@@ -215,7 +215,7 @@ func TestOthersWaitForAnExpiredWriteOnlyIfItsLastRetryFails(t *testing.T) {
 					if err := tc.change(h); !errors.Is(err, last) || len(data.results) > 0 {
 						t.Errorf("the change returned %v and omitted %d attempts, want %v", err, len(data.results), last)
 					}
-					fs.Recall(h.Inode(), ashlar.LeaseShared)
+					fs.Recall(h.Inode(), wire.LeaseShared)
 					if waited := time.Since(start); (waited >= object.LateWriteMax) != (last != nil) {
 						t.Errorf("the lease was kept for %v", waited)
 					}

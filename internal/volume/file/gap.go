@@ -57,7 +57,7 @@ func (i *inode) clearTo(ctx context.Context, t *term, end uint64) error {
 // calls done when the size is set. Until then no other client can write beyond the old end.
 func (fs *FS) lengthen(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (done func(), err error) {
 	if i := fs.files.state(m.Inode); i != nil && i.isBounded() {
-		if x := fs.UseNow(m.Inode, ashlar.LeaseExclusive); x != nil {
+		if x := fs.UseNow(m.Inode, wire.LeaseExclusive); x != nil {
 			return func() { fs.EndUse(x) }, nil
 		}
 	}

@@ -234,7 +234,7 @@ func (g *grants) giveBack(ctx context.Context, ino ashlar.Inode, least time.Dura
 	over := f.move()
 	m, in, gaveUp := &wire.ReturnLocks{Inode: ino, Held: f.list()}, g.fs.o.Meta.Session(), f.gaveUp
 	g.mu.Unlock()
-	if gaveUp && g.fs.Holds(ino) == ashlar.LeaseExclusive {
+	if gaveUp && g.fs.Holds(ino) == wire.LeaseExclusive {
 		g.showWritten(ctx, ino)
 	}
 	err := g.fs.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, nil)

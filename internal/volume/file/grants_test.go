@@ -308,7 +308,7 @@ func TestRandomLocksOfSeveralClientsAgreeWithATableOfBytes(t *testing.T) {
 // twice is a program that has opened a volume twice, in one session.
 type twice [2]*file.FS
 
-func (a twice) Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease {
+func (a twice) Recall(ino ashlar.Inode, keep wire.LeaseMode) wire.HeldLease {
 	h, g := a[0].Recall(ino, keep), a[1].Recall(ino, keep)
 	return wire.HeldLease{Inode: ino, Mode: max(h.Mode, g.Mode), Open: h.Open || g.Open}
 }

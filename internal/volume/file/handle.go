@@ -166,13 +166,13 @@ func (h *Handle) Object() wire.Object {
 // ReadAt fills p from off and returns how much there was: less than len(p)
 // only at the end of the file.
 func (h *Handle) ReadAt(ctx context.Context, p []byte, off uint64) (n int, err error) {
-	return h.readAt(ctx, p, h.demand(ashlar.LeaseShared, off, uint64(len(p))))
+	return h.readAt(ctx, p, h.demand(wire.LeaseShared, off, uint64(len(p))))
 }
 
 // ReadPages is ReadAt for a cache above that keeps the pages locked meanwhile. The kernel also
 // fills pages through a Direct handle, for a memory mapping.
 func (h *Handle) ReadPages(ctx context.Context, p []byte, off uint64) (n int, err error) {
-	d := h.demand(ashlar.LeaseShared, off, uint64(len(p)))
+	d := h.demand(wire.LeaseShared, off, uint64(len(p)))
 	d.Paged = true
 	return h.readAt(ctx, p, d)
 }
@@ -209,17 +209,17 @@ func (h *Handle) read(ctx context.Context, p []byte, off uint64) (int, error) {
 }
 
 // use gets the lease for one access. end must follow.
-func (h *Handle) use(ctx context.Context, mode ashlar.LeaseMode, off, n uint64) (end func(), err error) {
+func (h *Handle) use(ctx context.Context, mode wire.LeaseMode, off, n uint64) (end func(), err error) {
 	return h.i.use(ctx, h.demand(mode, off, n))
 }
 
-func (h *Handle) demand(mode ashlar.LeaseMode, off, n uint64) names.Demand {
+func (h *Handle) demand(mode wire.LeaseMode, off, n uint64) names.Demand {
 	return names.Demand{Mode: mode, Span: names.Span{Off: off, End: off + n}, Paged: n > 0 && h.flags&Direct == 0}
 }
 
 // change is use for a change of data that is none of a cache above.
 func (h *Handle) change(ctx context.Context) (t *term, end func(), err error) {
-	if t, end, err = h.i.fs.useIn(ctx, h.i, names.Demand{Mode: ashlar.LeaseExclusive}); err != nil {
+	if t, end, err = h.i.fs.useIn(ctx, h.i, names.Demand{Mode: wire.LeaseExclusive}); err != nil {
 		return nil, nil, err
 	}
 	if err := h.usable(); err != nil { // it may have waited for the end of a suspension
@@ -232,7 +232,7 @@ func (h *Handle) change(ctx context.Context) (t *term, end func(), err error) {
 // Own gets the lease that a write of n bytes at off needs, which another may
 // take back at any time.
 func (h *Handle) Own(ctx context.Context, off, n uint64) error {
-	end, err := h.use(ctx, ashlar.LeaseExclusive, off, n)
+	end, err := h.use(ctx, wire.LeaseExclusive, off, n)
 	if err == nil {
 		end()
 	}
@@ -248,7 +248,7 @@ func (h *Handle) WriteAt(ctx context.Context, p []byte, off uint64) error {
 // WritesAtOnce tells whether n bytes can, as it seems, be written without waiting for anybody.
 func (h *Handle) WritesAtOnce(n int) bool {
 	i := h.i
-	if h.flags&(Through|Direct) != 0 || i.fs.Holds(i.id) != ashlar.LeaseExclusive || i.patches.any() || i.fs.truncations.pending(i.id) != nil {
+	if h.flags&(Through|Direct) != 0 || i.fs.Holds(i.id) != wire.LeaseExclusive || i.patches.any() || i.fs.truncations.pending(i.id) != nil {
 		return false
 	}
 	i.mu.Lock()
@@ -263,7 +263,7 @@ func (h *Handle) writeAt(ctx context.Context, p []byte, off uint64) error {
 	if err := h.hadRoom(ctx); err != nil {
 		return err
 	}
-	t, end, err := h.i.fs.useIn(ctx, h.i, h.demand(ashlar.LeaseExclusive, off, uint64(len(p))))
+	t, end, err := h.i.fs.useIn(ctx, h.i, h.demand(wire.LeaseExclusive, off, uint64(len(p))))
 	if err != nil {
 		return err
 	}
@@ -347,7 +347,7 @@ func (h *Handle) Append(ctx context.Context, p []byte, guess uint64) (uint64, er
 		return 0, err
 	}
 	i := h.i
-	t, end, err := h.i.fs.useIn(ctx, h.i, h.demand(ashlar.LeaseExclusive, guess, uint64(len(p))))
+	t, end, err := h.i.fs.useIn(ctx, h.i, h.demand(wire.LeaseExclusive, guess, uint64(len(p))))
 	if err != nil {
 		return 0, err
 	}
@@ -393,7 +393,7 @@ func (h *Handle) syncData(ctx context.Context, dataOnly bool) error {
 	}
 	// What others have written is in the object once they have no lease to
 	// buffer any, and the version tells that it is there.
-	end, err := h.use(ctx, ashlar.LeaseShared, 0, 0)
+	end, err := h.use(ctx, wire.LeaseShared, 0, 0)
 	if err != nil {
 		return err
 	}

@@ -203,7 +203,7 @@ func (h *Handle) givesUp(l *wire.Lock) (gives, alone bool) {
 		return false, false
 	}
 	if gives, here := h.i.fs.grants.givesUp(h.i.id, l); here {
-		return gives, h.i.fs.Keeps(h.i.id) && h.i.fs.Holds(h.i.id) == ashlar.LeaseExclusive
+		return gives, h.i.fs.Keeps(h.i.id) && h.i.fs.Holds(h.i.id) == wire.LeaseExclusive
 	}
 	h.i.mu.Lock()
 	defer h.i.mu.Unlock()

@@ -16,7 +16,7 @@ type recallHook struct {
 	before func()
 }
 
-func (h recallHook) Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease {
+func (h recallHook) Recall(ino ashlar.Inode, keep wire.LeaseMode) wire.HeldLease {
 	h.before()
 	return h.FS.Recall(ino, keep)
 }

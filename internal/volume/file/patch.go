@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // A store through a shared mapping is heard of when the kernel writes the page or drops it,
@@ -62,7 +63,7 @@ func (h *Handle) writeBack(ctx context.Context, p []byte, off, discards uint64) 
 	case taken:
 		return h.i.waitPatched(ctx)
 	}
-	a := names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: off, End: off + uint64(len(p))}, Paged: true, Cached: true}
+	a := names.Demand{Mode: wire.LeaseExclusive, Span: names.Span{Off: off, End: off + uint64(len(p))}, Paged: true, Cached: true}
 	t, end, err := h.i.fs.useIn(ctx, h.i, a)
 	if err != nil {
 		return err
@@ -212,7 +213,7 @@ func (i *inode) patched(ctx context.Context) error {
 	if !i.patches.any() {
 		return nil
 	}
-	end, err := i.use(ctx, names.Demand{Mode: ashlar.LeaseExclusive}) // which writes them
+	end, err := i.use(ctx, names.Demand{Mode: wire.LeaseExclusive}) // which writes them
 	if err == nil {
 		end()
 	}
@@ -260,7 +261,7 @@ func (i *inode) losePatches(err error) {
 // use is that of a lease, of a file that has all patches if it may be written to.
 func (i *inode) use(ctx context.Context, a names.Demand) (end func(), err error) {
 	end, err = i.fs.Use(ctx, i.id, a)
-	if err != nil || a.Mode != ashlar.LeaseExclusive {
+	if err != nil || a.Mode != wire.LeaseExclusive {
 		return end, err
 	}
 	if err := i.writePatches(ctx); err != nil {

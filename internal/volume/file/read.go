@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // above is data not yet known to be in the object, over a range being read.
@@ -152,7 +153,7 @@ func (h *Handle) fromFollower(ctx context.Context, p []byte, off uint64) (n int,
 		return 0, false
 	}
 	fs := h.i.fs
-	x := fs.UseNow(h.i.id, ashlar.LeaseShared)
+	x := fs.UseNow(h.i.id, wire.LeaseShared)
 	if x == nil {
 		return 0, false
 	}

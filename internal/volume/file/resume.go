@@ -31,7 +31,7 @@ type recovery struct {
 	// moved says that the file got another layer while data beyond its committed size was in the
 	// old one only.
 	moved bool
-	lease ashlar.LeaseMode // that a suspended file needs: shared if it has only locks
+	lease wire.LeaseMode // that a suspended file needs: shared if it has only locks
 
 	firstTerm uint64 // a write that began in an earlier term is refused
 	discards  uint64 // how often a lease was lost and not reclaimed
@@ -67,7 +67,7 @@ func (i *inode) resumed(ctx context.Context) error {
 // and whether that begins now. The caller then runs resume.
 func (i *inode) suspendOrDiscard(locked bool) (suspended, begins bool) {
 	fs := i.fs
-	leased := fs.Holds(i.id) != ashlar.LeaseNone
+	leased := fs.Holds(i.id) != wire.LeaseNone
 	fs.files.mu.Lock()
 	defer fs.files.mu.Unlock()
 	i.mu.Lock()
@@ -75,10 +75,10 @@ func (i *inode) suspendOrDiscard(locked bool) (suspended, begins bool) {
 	// A mapping may have dirty pages that are not known here.
 	mayHaveWrites := i.known.valid && (i.buffered() || leased && i.opens.writes > 0)
 	if i.recovery.suspended == nil {
-		i.recovery.lease = ashlar.LeaseShared
+		i.recovery.lease = wire.LeaseShared
 	}
 	if mayHaveWrites {
-		i.recovery.lease = ashlar.LeaseExclusive
+		i.recovery.lease = wire.LeaseExclusive
 	}
 	if i.recovery.suspended != nil {
 		return true, false

@@ -15,10 +15,10 @@ import (
 // file was made here, nothing of it is committed, and nobody else can look at it.
 func (fs *FS) setBehind(ctx context.Context, i *inode, m *wire.SetAttr) (bool, error) {
 	const now = wire.SetAtimeNow | wire.SetMtimeNow
-	if !fs.o.WriteBehind || m.Valid == 0 || m.Valid&^(wire.SetBehind|now) != 0 || fs.Holds(i.id) != ashlar.LeaseExclusive {
+	if !fs.o.WriteBehind || m.Valid == 0 || m.Valid&^(wire.SetBehind|now) != 0 || fs.Holds(i.id) != wire.LeaseExclusive {
 		return false, nil
 	}
-	t, end, err := fs.useIn(ctx, i, names.Demand{Mode: ashlar.LeaseExclusive})
+	t, end, err := fs.useIn(ctx, i, names.Demand{Mode: wire.LeaseExclusive})
 	if err != nil {
 		return false, err
 	}
@@ -48,7 +48,7 @@ func (fs *FS) keepSize(cred *ashlar.Cred, i *inode, m *wire.SetAttr) bool {
 		return false
 	}
 	t := fs.term.Load()
-	x := fs.UseNow(i.id, ashlar.LeaseExclusive) // not waited for: see isSizing
+	x := fs.UseNow(i.id, wire.LeaseExclusive) // not waited for: see isSizing
 	if x == nil {
 		return false
 	}

@@ -88,7 +88,7 @@ func (p *mortal) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred
 }
 
 // Recall never returns the lease, like a dead mount or a recovery.
-func (p *mortal) Recall(ino ashlar.Inode, _ ashlar.LeaseMode) wire.HeldLease {
+func (p *mortal) Recall(ino ashlar.Inode, _ wire.LeaseMode) wire.HeldLease {
 	<-p.over
 	return wire.HeldLease{Inode: ino}
 }

@@ -3,6 +3,7 @@ package file
 import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // StartRead begins ReadAt of data that is known to be in the object alone and takes
@@ -19,7 +20,7 @@ func (h *Handle) StartRead(p []byte, off uint64, then func(n int, ok bool)) bool
 		return false
 	}
 	t := i.fs.term.Load()
-	x := i.fs.UseNow(i.id, ashlar.LeaseShared)
+	x := i.fs.UseNow(i.id, wire.LeaseShared)
 	if x == nil {
 		return false
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Magic begins every backup file.
@@ -52,8 +53,8 @@ func ID(info wire.BackupInfo) string {
 }
 
 // Describe returns a backup without its copies.
-func Describe(info wire.BackupInfo) *ashlar.MetadataBackup {
-	return &ashlar.MetadataBackup{
+func Describe(info wire.BackupInfo) *report.MetadataBackup {
+	return &report.MetadataBackup{
 		ID: ID(info), Cluster: info.Cluster.String(), Time: time.Unix(0, info.Time).UTC(), History: uint32(info.History), Index: info.Index,
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // PieceTimeout is how long a store may take for one request.
@@ -34,7 +34,7 @@ type Disk struct {
 }
 
 // DiskOf returns the store that holds a copy. ok is false if the copy is not on a data disk.
-func DiskOf(call Caller, c ashlar.MetadataCopy) (d Disk, ok bool) {
+func DiskOf(call Caller, c report.MetadataCopy) (d Disk, ok bool) {
 	uuid, err := hex.DecodeString(c.Disk)
 	if err != nil || len(uuid) != len(d.UUID) {
 		return d, false

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/bench/network"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
@@ -129,10 +129,10 @@ func (a *ashlarCluster) encode(ctx context.Context, after time.Duration, dataByt
 	if err := a.exec(ctx, "tier", "flush", "default", "--wait"); err != nil {
 		return fmt.Errorf("%w\n%s", err, a.Logs())
 	}
-	return a.awaitStatus(ctx, "all data is encoded", func(s ashlar.Status) bool { return len(s.Tiers) == 1 && s.Tiers[0].ColdBytes >= dataBytes })
+	return a.awaitStatus(ctx, "all data is encoded", func(s report.Status) bool { return len(s.Tiers) == 1 && s.Tiers[0].ColdBytes >= dataBytes })
 }
 
-func (a *ashlarCluster) awaitStatus(ctx context.Context, description string, condition func(ashlar.Status) bool) error {
+func (a *ashlarCluster) awaitStatus(ctx context.Context, description string, condition func(report.Status) bool) error {
 	return harness.Await(ctx, description, func() bool {
 		harness.Elapse(ctx, statusPause)
 		status, err := a.Status(ctx)
@@ -151,8 +151,8 @@ func (a *ashlarCluster) loseServer(ctx context.Context) error {
 	}
 	a.lost = a.Hosts[slices.IndexFunc(a.Hosts, func(h *harness.Host) bool { return h.Name != status.Leader })]
 	a.lost.Node.Stop(syscall.SIGKILL)
-	return a.awaitStatus(ctx, a.lost.Name+" is down", func(s ashlar.Status) bool {
-		return slices.ContainsFunc(s.Nodes, func(n ashlar.NodeStatus) bool { return !n.Alive })
+	return a.awaitStatus(ctx, a.lost.Name+" is down", func(s report.Status) bool {
+		return slices.ContainsFunc(s.Nodes, func(n report.NodeStatus) bool { return !n.Alive })
 	})
 }
 

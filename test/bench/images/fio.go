@@ -56,8 +56,8 @@ func (j job) lasting(d time.Duration) job {
 	return j.with("--time_based").with("--runtime=%dms", d.Milliseconds())
 }
 
-// report is fio's result for a job.
-type report struct {
+// fioReport is fio's result for a job.
+type fioReport struct {
 	Error       int
 	Read, Write direction
 }
@@ -73,11 +73,11 @@ func (d direction) p99() float64 { return d.Latency.Percentile["99.000000"] / 10
 
 // parseReport decodes fio's output. It rejects a job that failed, or whose writes cannot have been
 // durable: each write must see a device flush, and only the writes in flight can share one.
-func parseReport(out []byte, depth, flushes int) (report, error) {
-	var all struct{ Jobs []report }
+func parseReport(out []byte, depth, flushes int) (fioReport, error) {
+	var all struct{ Jobs []fioReport }
 	start := max(0, bytes.IndexByte(out, '{')) // Messages may come first.
 	if err := json.NewDecoder(bytes.NewReader(out[start:])).Decode(&all); err != nil || len(all.Jobs) != 1 {
-		return report{}, fmt.Errorf("cannot decode the output of fio: %.500s", out)
+		return fioReport{}, fmt.Errorf("cannot decode the output of fio: %.500s", out)
 	}
 	r := all.Jobs[0]
 	if requests := r.Read.Requests + r.Write.Requests; r.Error != 0 || requests == 0 {
@@ -89,11 +89,11 @@ func parseReport(out []byte, depth, flushes int) (report, error) {
 	return r, nil
 }
 
-func (g *guest) run(ctx context.Context, j job) (report, error) { return g.runDuring(ctx, j, nil) }
+func (g *guest) run(ctx context.Context, j job) (fioReport, error) { return g.runDuring(ctx, j, nil) }
 
 // runDuring runs a job. If action is not nil, the job must write. The action then starts after the
 // first writes, and the job ends with the action.
-func (g *guest) runDuring(ctx context.Context, j job, action func(context.Context) error) (report, error) {
+func (g *guest) runDuring(ctx context.Context, j job, action func(context.Context) error) (fioReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, harness.HangTimeout)
 	defer cancel()
 	if j.flush {
@@ -108,10 +108,10 @@ func (g *guest) runDuring(ctx context.Context, j job, action func(context.Contex
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), &stdout, &stderr
 	before, err := g.flushes()
 	if err != nil {
-		return report{}, err
+		return fioReport{}, err
 	}
 	if err := cmd.Start(); err != nil {
-		return report{}, err
+		return fioReport{}, err
 	}
 	if action == nil {
 		err = cmd.Wait()

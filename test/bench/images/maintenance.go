@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/bench/figures"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
@@ -95,8 +95,8 @@ func (m *maintenance) measureAutomaticScrub(ctx context.Context) error {
 	if err := m.cluster.exec(ctx, "scrub", "set", "--every", "1s"); err != nil {
 		return err
 	}
-	err := m.cluster.awaitStatus(ctx, "the first scrub of all disks", func(s ashlar.Status) bool {
-		return !slices.ContainsFunc(s.Disks, func(d ashlar.DiskStatus) bool { return d.LastScrub.IsZero() })
+	err := m.cluster.awaitStatus(ctx, "the first scrub of all disks", func(s report.Status) bool {
+		return !slices.ContainsFunc(s.Disks, func(d report.DiskStatus) bool { return d.LastScrub.IsZero() })
 	})
 	if err != nil {
 		return err

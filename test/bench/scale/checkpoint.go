@@ -27,7 +27,7 @@ type checkpointResult struct {
 	Beside latencies // as many, while there is none
 }
 
-func measureCheckpoint(ctx context.Context, r *report, o *options) error {
+func measureCheckpoint(ctx context.Context, r *printer, o *options) error {
 	res, err := checkpoints(ctx, filepath.Join(o.dir, "checkpoint"), o.inTree, 10*o.rounds)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (res *checkpointResult) delay() time.Duration {
 	return max(0, res.During.max()-res.Beside.max())
 }
 
-func (res *checkpointResult) print(r *report) {
+func (res *checkpointResult) print(r *printer) {
 	r.say("a checkpoint takes %.1f ms (median), %.1f at most", ms(res.Took.median()), ms(res.Took.max()))
 	for _, l := range []struct {
 		what string

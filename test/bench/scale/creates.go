@@ -24,7 +24,7 @@ const atOnce = 64
 // createBar is how many files 64 creators must make in a second.
 const createBar = 10_000
 
-func measureCreates(ctx context.Context, r *report, o *options) error {
+func measureCreates(ctx context.Context, r *printer, o *options) error {
 	return with(ctx, o, "creates", func(_ *cluster, v *client.Volume) error {
 		var rates []float64
 		for round := range o.rounds {
@@ -92,7 +92,7 @@ const (
 const commitBar = 5
 
 // measureCommit makes directories one after another, each with one request.
-func measureCommit(ctx context.Context, r *report, o *options) error {
+func measureCommit(ctx context.Context, r *printer, o *options) error {
 	return with(ctx, o, "commit", func(c *cluster, _ *client.Volume) error {
 		disk, err := newDisk(filepath.Join(o.dir, "commit", "fdatasync"))
 		if err != nil {

@@ -48,7 +48,7 @@ type inodesResult struct {
 	Master               served
 }
 
-func measureInodes(ctx context.Context, r *report, o *options) error {
+func measureInodes(ctx context.Context, r *printer, o *options) error {
 	res, at, err := inodes(ctx, filepath.Join(o.dir, "inodes"), o.inodes)
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func measureInodes(ctx context.Context, r *report, o *options) error {
 	return nil
 }
 
-func (res *inodesResult) print(r *report, n int) {
+func (res *inodesResult) print(r *printer, n int) {
 	r.say("made at %.0f a second, slowest batch %.1f ms, %.0f MiB on disk", float64(n)/res.Fill.Seconds(), ms(res.Slowest), mib(res.DiskBytes))
 	r.say("random lookup %.0f us, %.0f a second; getattr %.0f us, %.0f a second; readdirplus %.0f names a second",
 		1000*ms(res.Lookup), res.Lookups, 1000*ms(res.GetAttr), res.GetAttrs, res.Names)

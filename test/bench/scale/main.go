@@ -80,7 +80,7 @@ func run(ctx context.Context, out io.Writer, o options) error {
 		o.dir = d
 		defer os.RemoveAll(d)
 	}
-	r := &report{out: out}
+	r := &printer{out: out}
 	for _, what := range strings.Split(o.run, ",") {
 		measure, ok := measures[what]
 		if !ok {
@@ -94,7 +94,7 @@ func run(ctx context.Context, out io.Writer, o options) error {
 }
 
 // measures are the figures by name.
-var measures = map[string]func(context.Context, *report, *options) error{
+var measures = map[string]func(context.Context, *printer, *options) error{
 	"inodes":     measureInodes,
 	"checkpoint": measureCheckpoint,
 	"restart":    measureRestart,

@@ -29,7 +29,7 @@ const (
 const nodesBar = 1.5
 
 // measureNodes measures what processor time small files take all nodes together.
-func measureNodes(ctx context.Context, r *report, o *options) error {
+func measureNodes(ctx context.Context, r *printer, o *options) error {
 	few, many := make([]float64, o.rounds), make([]float64, o.rounds)
 	for i := range o.rounds {
 		var err error

@@ -22,7 +22,7 @@ const (
 // restarts is how often the cluster is killed and started again.
 const restarts = 3
 
-func measureRestart(ctx context.Context, r *report, o *options) error {
+func measureRestart(ctx context.Context, r *printer, o *options) error {
 	return with(ctx, o, "restart", func(c *cluster, v *client.Volume) error {
 		rate, err := createFiles(v, "files", o.files)
 		if err != nil {

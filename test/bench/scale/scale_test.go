@@ -36,7 +36,7 @@ func TestInodesAreNotHeldInMemory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &report{out: t.Output()}
+	r := &printer{out: t.Output()}
 	r.title("%d inodes in a process capped at 1 GiB (%s)", n, how)
 	res.print(r, n)
 	if peak := mib(res.PeakBytes); peak > 512 {
@@ -50,7 +50,7 @@ func TestACheckpointHoldsUpNoRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &report{out: t.Output()}
+	r := &printer{out: t.Output()}
 	res.print(r)
 	harness.WarnIfSlow(t, "the delay of a request by a checkpoint", res.delay(), checkpointBar)
 	if len(res.During) == 0 {

@@ -48,7 +48,7 @@ func (c *cluster) usages(leader string) (out [3]usage, err error) {
 }
 
 // measureSerial creates files one after another, each with its own commit, and reports what one costs.
-func measureSerial(ctx context.Context, r *report, o *options) error {
+func measureSerial(ctx context.Context, r *printer, o *options) error {
 	return with(ctx, o, "serial", func(c *cluster, _ *client.Volume) error {
 		leader, err := c.leader(ctx)
 		if err != nil {

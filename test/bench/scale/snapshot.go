@@ -17,7 +17,7 @@ const snapshotBar = 100 * time.Millisecond
 const idleAfter = 3 * names.DowngradeEvery
 
 // measureSnapshot times volume snapshots. The session that created the files stays open, with its leases.
-func measureSnapshot(ctx context.Context, r *report, o *options) error {
+func measureSnapshot(ctx context.Context, r *printer, o *options) error {
 	return with(ctx, o, "snapshot", func(_ *cluster, v *client.Volume) error {
 		rate, err := createFiles(v, "files", o.files)
 		if err != nil {

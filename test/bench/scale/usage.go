@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // usageBar is how long any answer of `ashlar usage` may take.
@@ -28,7 +29,7 @@ const (
 
 // measureUsage times the reports of a master that has just started. It has no chunkservers, so the
 // figures leave out their work. In package chunkstore, TestSpaceIsReadFromTheTables measures that with -rows.
-func measureUsage(ctx context.Context, r *report, o *options) error {
+func measureUsage(ctx context.Context, r *printer, o *options) error {
 	for _, files := range []int{o.files / 10, o.files} {
 		dir := filepath.Join(o.dir, "usage")
 		if err := found(ctx, dir); err != nil {
@@ -87,19 +88,19 @@ func (l *leader) createSized(parent ashlar.Inode, name string) error {
 	return err
 }
 
-func timeUsage(ctx context.Context, r *report, conn *masterconn.Conn, files int) error {
+func timeUsage(ctx context.Context, r *printer, conn *masterconn.Conn, files int) error {
 	var took latencies
-	var u ashlar.Usage
+	var u report.Usage
 	ask := func(m wire.GetUsage) (await uint64, err error) {
 		var reply wire.UsageReply
 		began := time.Now()
-		if m.By, m.Volume = string(ashlar.UsageByDirectory), "main"; m.Limit == 0 {
+		if m.By, m.Volume = string(report.UsageByDirectory), "main"; m.Limit == 0 {
 			m.Limit = usageTop
 		}
 		if err := conn.Leader().Call(ctx, &m, &reply); err != nil {
 			return 0, err
 		}
-		took, u = append(took, time.Since(began)), ashlar.Usage{}
+		took, u = append(took, time.Since(began)), report.Usage{}
 		return reply.Await, json.Unmarshal(reply.JSON, &u)
 	}
 	await := func(m wire.GetUsage) (err error) {
@@ -128,7 +129,7 @@ func timeUsage(ctx context.Context, r *report, conn *masterconn.Conn, files int)
 	}
 	waited := len(took)
 	for n := range usageTop {
-		if _, err := ask(wire.GetUsage{Path: fmt.Sprint("top-", n), Limit: ashlar.UsageEntriesMax}); err != nil {
+		if _, err := ask(wire.GetUsage{Path: fmt.Sprint("top-", n), Limit: report.UsageEntriesMax}); err != nil {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -42,7 +42,7 @@ type Administrator struct {
 	Run func(args ...string) (string, error)
 	// Status replaces `ashlar status -json` if it is not nil. A cluster inside the test's process
 	// needs it.
-	Status func() (*ashlar.Status, error)
+	Status func() (*report.Status, error)
 
 	awaited []string // the kinds of problems that Problem has waited for
 }
@@ -52,11 +52,11 @@ var spaceWarnings = []string{"pool_filling", "disk_filling"}
 
 // Problem waits until the status has a problem of a kind, and returns it. The regular expression
 // pattern must match the problem's summary and advice, which are joined by a newline.
-func (a *Administrator) Problem(kind, pattern string) (found ashlar.Risk) {
+func (a *Administrator) Problem(kind, pattern string) (found report.Risk) {
 	re := regexp.MustCompile(pattern)
 	a.awaited = append(a.awaited, kind)
-	a.await(fmt.Sprintf("a problem %s that matches %q", kind, pattern), func(s *ashlar.Status) bool {
-		i := slices.IndexFunc(s.Problems, func(p ashlar.Risk) bool { return p.Kind == kind && re.MatchString(p.What+"\n"+p.Next) })
+	a.await(fmt.Sprintf("a problem %s that matches %q", kind, pattern), func(s *report.Status) bool {
+		i := slices.IndexFunc(s.Problems, func(p report.Risk) bool { return p.Kind == kind && re.MatchString(p.What+"\n"+p.Next) })
 		if i >= 0 {
 			found = s.Problems[i]
 		}
@@ -91,13 +91,13 @@ func (a *Administrator) Healthy(tolerated ...string) {
 	if !slices.ContainsFunc(a.awaited, func(kind string) bool { return slices.Contains(spaceWarnings, kind) }) {
 		tolerated = slices.Concat(tolerated, spaceWarnings)
 	}
-	a.await("a healthy cluster", func(s *ashlar.Status) bool {
+	a.await("a healthy cluster", func(s *report.Status) bool {
 		return s.Health == "ok" && s.Redundant &&
-			!slices.ContainsFunc(s.Problems, func(p ashlar.Risk) bool { return !slices.Contains(tolerated, p.Kind) })
+			!slices.ContainsFunc(s.Problems, func(p report.Risk) bool { return !slices.Contains(tolerated, p.Kind) })
 	})
 }
 
-func (a *Administrator) await(description string, reached func(*ashlar.Status) bool) {
+func (a *Administrator) await(description string, reached func(*report.Status) bool) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for deadline := time.Now().Add(hangTimeout); ; <-tick.C {
@@ -111,20 +111,20 @@ func (a *Administrator) await(description string, reached func(*ashlar.Status) b
 	}
 }
 
-func (a *Administrator) status() (*ashlar.Status, error) {
+func (a *Administrator) status() (*report.Status, error) {
 	if a.Status != nil {
 		return a.Status()
 	}
 	// The command fails when the cluster is unhealthy, but it still prints the status.
 	out, runErr := a.Run("status", "-json", "--timeout", "2s")
-	s := new(ashlar.Status)
+	s := new(report.Status)
 	if err := json.Unmarshal([]byte(out), s); err != nil {
 		return nil, errors.Join(runErr, err)
 	}
 	return s, nil
 }
 
-func describe(s *ashlar.Status, err error) string {
+func describe(s *report.Status, err error) string {
 	if err != nil {
 		return err.Error()
 	}

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -22,10 +22,10 @@ func TestAFailedAndAWorkingDiskAreReplaced(t *testing.T) {
 	c.Check(v.WriteFile("file", []byte("contents"), 0o644))
 	c.Check(v.Sync())
 	c.AwaitRedundancy()
-	diskAt := func(dir string) (found ashlar.DiskStatus) {
-		var all []ashlar.DiskStatus
+	diskAt := func(dir string) (found report.DiskStatus) {
+		var all []report.DiskStatus
 		c.JSON(&all, "disk", "list")
-		if i := slices.IndexFunc(all, func(d ashlar.DiskStatus) bool { return d.Path == dir }); i >= 0 {
+		if i := slices.IndexFunc(all, func(d report.DiskStatus) bool { return d.Path == dir }); i >= 0 {
 			found = all[i]
 		}
 		return found

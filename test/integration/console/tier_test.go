@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -102,7 +102,7 @@ func TestAStoppedNodeOfAColdTierIsOneProblemAndOneAlert(t *testing.T) {
 	c.Eventually("the webhook is told of the node", func() bool { return slices.Contains(keys(), "node/"+node) })
 	all := told()
 	problems := all[slices.IndexFunc(all, func(i alert.Item) bool { return i.Key == "node/"+node })].Problems
-	if got := keys(); len(got) != 2 || problems[0].Node != node || !slices.ContainsFunc(problems, func(p ashlar.Risk) bool { return p.Kind == "shards_degraded" }) {
+	if got := keys(); len(got) != 2 || problems[0].Node != node || !slices.ContainsFunc(problems, func(p report.Risk) bool { return p.Kind == "shards_degraded" }) {
 		t.Errorf("the webhook is told of %q, and the node's problems are %+v", got, problems)
 	}
 }
@@ -115,9 +115,9 @@ func TestTheOverviewShowsTheProgressOfAShardRebuildAndOfADrain(t *testing.T) {
 		c.Check(syscall.Mount("ashlar-test", dir, "tmpfs", 0, "size=8g"))
 		c.MemoryDisks = append(c.MemoryDisks, dir)
 	}
-	disksOf := func(node string) (all []ashlar.DiskStatus) {
+	disksOf := func(node string) (all []report.DiskStatus) {
 		c.JSON(&all, "disk", "list")
-		return slices.DeleteFunc(all, func(d ashlar.DiskStatus) bool { return d.Node != node })
+		return slices.DeleteFunc(all, func(d report.DiskStatus) bool { return d.Node != node })
 	}
 	u := c.user(t, "n1")
 	verdict := func() string { return u.Eval(`document.querySelector("#verdict").innerText`) }
@@ -187,7 +187,7 @@ func TestTheFormOfAPoolRefusesMoreReplicasThanNodes(t *testing.T) {
 		u.Sees("main", "4 replicas need 4 nodes")
 	}
 	c.AwaitRedundancy()
-	var pools []ashlar.PoolStatus
+	var pools []report.PoolStatus
 	if c.JSON(&pools, "pool", "list"); len(pools) != 1 || pools[0].Replicas != 3 {
 		t.Errorf("the pools are %+v", pools)
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
@@ -58,7 +58,7 @@ func (d *drill) rewrite() {
 	d.n(1).Sh("ashlar fs cp -r data main:/")
 }
 
-func (d *drill) status() (s ashlar.Status) {
+func (d *drill) status() (s report.Status) {
 	d.Site.T.Helper()
 	out, _ := d.Run("status", "-json") // It fails if the cluster is unhealthy.
 	if err := json.Unmarshal([]byte(out), &s); err != nil {
@@ -79,7 +79,7 @@ func (d *drill) followers() []*harness.Machine {
 func (d *drill) replicasApartFrom(other *harness.Machine) []*harness.Machine {
 	for _, g := range d.status().Groups {
 		holders := slices.DeleteFunc(slices.Clone(d.nodes), func(m *harness.Machine) bool {
-			return !slices.ContainsFunc(g.Members, func(r ashlar.MemberStatus) bool { return r.Node == m.Name })
+			return !slices.ContainsFunc(g.Members, func(r report.MemberStatus) bool { return r.Node == m.Name })
 		})
 		if len(holders) == 2 && !slices.Contains(holders, other) {
 			return holders

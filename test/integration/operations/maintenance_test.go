@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -86,5 +86,5 @@ func TestNothingIsLostWhenAnyDiskDiesDuringTheMaintenanceOfAnyNode(t *testing.T)
 // diskOf returns the number of a node's only disk.
 func (d *drill) diskOf(m *harness.Machine) uint32 {
 	disks := d.status().Disks
-	return disks[slices.IndexFunc(disks, func(s ashlar.DiskStatus) bool { return s.Node == m.Name })].ID
+	return disks[slices.IndexFunc(disks, func(s report.DiskStatus) bool { return s.Node == m.Name })].ID
 }

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -99,7 +99,7 @@ func TestNoDataCrossesTheClusterPortInClearText(t *testing.T) {
 	network.expectEncrypted("resynchronization")
 
 	s.sh("ashlar tier set default --code 2+1 --force; ashlar tier flush default --wait")
-	var tier ashlar.TierStatus
+	var tier report.TierStatus
 	if s.check(json.Unmarshal(s.sh("ashlar tier status -json default"), &tier)); tier.ColdBytes == 0 {
 		t.Error("no data has moved to the cold tier")
 	}

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/integration/address"
 )
@@ -110,7 +110,7 @@ func (s *site) mount() string {
 
 func (s *site) leader() address.Machine {
 	s.Helper()
-	var status ashlar.Status
+	var status report.Status
 	s.check(json.Unmarshal(s.sh("ashlar status --wait -json"), &status))
 	i := slices.IndexFunc(s.Nodes, func(m address.Machine) bool { return m.Name == status.Leader })
 	if i < 0 {

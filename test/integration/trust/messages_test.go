@@ -95,7 +95,7 @@ func (o office) kinds() {
 	for name, refused := range map[string][]wire.Message{
 		"all":      {&wire.DeleteVolume{Name: "other"}, &wire.SetQuota{Inode: ours}, &wire.PutDocuments{}, &wire.ListDocuments{}, &wire.TransferLeader{}},
 		"writer":   {&wire.GetAttr{Inode: theirs}, &wire.Open{Inode: theirs}, &wire.CloneInto{Source: theirs, Target: ours}},
-		"reader":   {&wire.SetLock{Lock: exclusive}, &wire.WaitLock{ID: 1, Lock: exclusive}, &wire.AcquireLease{Inode: ours, Mode: ashlar.LeaseExclusive}},
+		"reader":   {&wire.SetLock{Lock: exclusive}, &wire.WaitLock{ID: 1, Lock: exclusive}, &wire.AcquireLease{Inode: ours, Mode: wire.LeaseExclusive}},
 		"squashed": {&wire.Open{Inode: ours}, &wire.Reserve{Inode: ours, Len: 1}, &wire.Journal{}},
 	} {
 		s := o.sender(o.keys[name])

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // endedFloating returns the nexuses that hold RESERVE or PREVENT through a floating address, but have no
@@ -39,7 +40,7 @@ func (s *serving) endedFloating(ctx context.Context, peers []admin.Gateway, unit
 
 // mayBeNexus reports whether a peer's session has the initiator name and the floating address of a nexus.
 // Peers do not list ISIDs.
-func (s *serving) mayBeNexus(o *ashlar.TargetSession, id scsi.NexusID) bool {
+func (s *serving) mayBeNexus(o *report.TargetSession, id scsi.NexusID) bool {
 	if !strings.HasPrefix(id.Initiator, o.Initiator+",i,") {
 		return false
 	}

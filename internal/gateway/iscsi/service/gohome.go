@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // An image that initiators have moved, because a gateway was out of their reach, goes home
@@ -51,14 +51,14 @@ func (i *image) goHome(ctx context.Context) {
 
 // reachedAt tells whether all initiators that are logged in to the image here have been
 // logged in at another gateway since a time.
-func (i *image) reachedAt(there []ashlar.TargetSession, since time.Time) bool {
+func (i *image) reachedAt(there []report.TargetSession, since time.Time) bool {
 	targets := i.s.guide.Load().targets
 	for _, o := range i.s.server.Sessions() {
 		t := targets[o.Target]
 		if t == nil || !t.has(i) {
 			continue
 		}
-		if !slices.ContainsFunc(there, func(x ashlar.TargetSession) bool {
+		if !slices.ContainsFunc(there, func(x report.TargetSession) bool {
 			return x.Target == o.Target && x.Initiator == o.Initiator.Name && x.Since <= since.UnixNano()
 		}) {
 			return false

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Some logins are decided by a look at all gateways: whether a target that limits its
@@ -22,7 +23,7 @@ import (
 // are asked for who is there; nobody keeps a count that could be wrong.
 
 // sessionsAt asks another gateway who is logged in.
-func (s *serving) sessionsAt(ctx context.Context, addr string) ([]ashlar.TargetSession, error) {
+func (s *serving) sessionsAt(ctx context.Context, addr string) ([]report.TargetSession, error) {
 	ctx, cancel := context.WithTimeout(ctx, greetMax)
 	defer cancel()
 	return state.ListTargetSessions(func(m, reply wire.Message) error { return s.conf.Cluster.Ask(ctx, addr, m, reply) })
@@ -75,7 +76,7 @@ func (s *serving) countAll(ctx context.Context, target string, names []string) (
 }
 
 // sessionsOf lists the iSCSI sessions of the named gateways. It fails if one of them does not respond.
-func (s *serving) sessionsOf(ctx context.Context, names []string) (out []ashlar.TargetSession, err error) {
+func (s *serving) sessionsOf(ctx context.Context, names []string) (out []report.TargetSession, err error) {
 	all, err := admin.Gateways(ctx, s.docs)
 	if err != nil {
 		return nil, err
@@ -92,7 +93,7 @@ func (s *serving) sessionsOf(ctx context.Context, names []string) (out []ashlar.
 
 // answered is what a gateway says.
 type answered struct {
-	sessions []ashlar.TargetSession
+	sessions []report.TargetSession
 	err      error
 }
 

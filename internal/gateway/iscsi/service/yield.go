@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -74,7 +75,7 @@ func (i *image) checkIdle(ctx context.Context) error {
 		return ashlar.E("release image", ashlar.Busy, i.name(), err)
 	}
 	for _, o := range s.server.Sessions() {
-		sessions = append(sessions, ashlar.TargetSession{Target: o.Target, Initiator: o.Initiator.Name})
+		sessions = append(sessions, report.TargetSession{Target: o.Target, Initiator: o.Initiator.Name})
 	}
 	for _, o := range sessions {
 		if t := s.guide.Load().targets[o.Target]; t != nil && t.has(i) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // adminOptions are those of tgt-admin.
@@ -77,7 +78,7 @@ func RunAdmin(ctx context.Context, args []string, std Stdio, connect func(contex
 	if err == nil {
 		return 0
 	}
-	return report(std, "tgt-admin", err)
+	return reportError(std, "tgt-admin", err)
 }
 
 func parseAdmin(args []string, std Stdio) (*adminCommand, error) {
@@ -216,7 +217,7 @@ func (a *adminCommand) each(ctx context.Context, c Cluster) error {
 	if err != nil {
 		return err
 	}
-	var in []ashlar.TargetSession
+	var in []report.TargetSession
 	if a.do == 'D' && !a.force {
 		if in, err = c.AllSessions(ctx); err != nil {
 			return err

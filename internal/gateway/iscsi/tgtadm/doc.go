@@ -19,6 +19,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Version is the release of tgt whose commands these are.
@@ -30,11 +31,11 @@ type Cluster interface {
 	// Cluster returns its UUID.
 	Cluster() ashlar.ClusterID
 	// Sessions lists who is logged in, on whichever gateway.
-	Sessions(ctx context.Context) ([]ashlar.TargetSession, error)
+	Sessions(ctx context.Context) ([]report.TargetSession, error)
 	// AllSessions is like Sessions, but fails if an unreachable gateway may have sessions.
-	AllSessions(ctx context.Context) ([]ashlar.TargetSession, error)
+	AllSessions(ctx context.Context) ([]report.TargetSession, error)
 	// EndSession closes a connection of an iSCSI session, or with all of them.
-	EndSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error
+	EndSession(ctx context.Context, s report.TargetSession, connection uint16, all bool) error
 	// Medium returns size and block size of what is behind a logical unit. It
 	// fails with ashlar.NotExist.
 	Medium(ctx context.Context, source string) (Medium, error)

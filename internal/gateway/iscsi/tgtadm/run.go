@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Exit statuses of tgt.
@@ -69,11 +70,11 @@ func Run(ctx context.Context, args []string, std Stdio, connect func(context.Con
 	if err == nil {
 		return 0
 	}
-	return report(std, "tgtadm", err)
+	return reportError(std, "tgtadm", err)
 }
 
-// report says what is wrong as tgt would and returns the exit status.
-func report(std Stdio, program string, err error) int {
+// reportError says what is wrong as tgt would and returns the exit status.
+func reportError(std Stdio, program string, err error) int {
 	var u usage
 	if errors.As(err, &u) {
 		if u.bare {
@@ -182,12 +183,12 @@ func listOf(t *admin.Targets) []*admin.Target {
 }
 
 // sessionsOf returns who is logged in to a target.
-func (j *job) sessionsOf(ctx context.Context, t *admin.Target) ([]ashlar.TargetSession, error) {
+func (j *job) sessionsOf(ctx context.Context, t *admin.Target) ([]report.TargetSession, error) {
 	all, err := j.c.Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var out []ashlar.TargetSession
+	var out []report.TargetSession
 	for _, s := range all {
 		if s.Target == t.Name {
 			out = append(out, s)

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // session answers as tgt does: with statistics of units and connections, and otherwise
@@ -71,7 +71,7 @@ func (j *job) oneConnection(ctx context.Context) error {
 }
 
 // chosenSession returns the session that --sid names.
-func (j *job) chosenSession(ctx context.Context) (*ashlar.TargetSession, error) {
+func (j *job) chosenSession(ctx context.Context) (*report.TargetSession, error) {
 	targets, err := j.chosen(ctx)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (j *job) chosenSession(ctx context.Context) (*ashlar.TargetSession, error) 
 }
 
 // connections counts what went through connections of a session.
-func (j *job) connections(s *ashlar.TargetSession, all []ashlar.TargetConnection) {
+func (j *job) connections(s *report.TargetSession, all []report.TargetConnection) {
 	j.printf("sid cid rxdata_octets txdata_octets dataout_pdus datain_pdus cmd_pdus rsp_pdus\n")
 	for _, c := range all {
 		j.printf("%3d %3d %13d %13d %12d %11d %8d %8d\n",

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // fake is a cluster of which only the configuration is real.
@@ -24,7 +25,7 @@ type fake struct {
 	*admin.TargetStore
 	media    map[string]Medium
 	units    map[string]UnitState // by key
-	sessions []ashlar.TargetSession
+	sessions []report.TargetSession
 	listen   string // the one gateway's own portal
 	tag      uint16
 	deaf     bool // it can not listen anywhere else
@@ -42,13 +43,13 @@ func newFake(t *testing.T) *fake {
 
 func (f *fake) Cluster() ashlar.ClusterID { return ashlar.ClusterID{} }
 
-func (f *fake) AllSessions(context.Context) ([]ashlar.TargetSession, error) { return f.sessions, nil }
+func (f *fake) AllSessions(context.Context) ([]report.TargetSession, error) { return f.sessions, nil }
 
-func (f *fake) Sessions(context.Context) ([]ashlar.TargetSession, error) { return f.sessions, nil }
+func (f *fake) Sessions(context.Context) ([]report.TargetSession, error) { return f.sessions, nil }
 
-func (f *fake) EndSession(_ context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
+func (f *fake) EndSession(_ context.Context, s report.TargetSession, connection uint16, all bool) error {
 	f.ended = append(f.ended, fmt.Sprint(s.Target, s.ID, connection, all))
-	f.sessions = slices.DeleteFunc(f.sessions, func(o ashlar.TargetSession) bool { return o.ID == s.ID })
+	f.sessions = slices.DeleteFunc(f.sessions, func(o report.TargetSession) bool { return o.ID == s.ID })
 	return nil
 }
 
@@ -129,12 +130,12 @@ func (f *fake) transcript(t *testing.T, file string) {
 
 // login has an initiator use target 4 as the transcript says.
 func (f *fake) login() {
-	s := ashlar.TargetSession{}
+	s := report.TargetSession{}
 	s.Target, s.ID, s.Initiator = "iqn.2026-01.x:live", 1, "iqn.2026-01.lab.load:c0"
-	s.Connections = []ashlar.TargetConnection{{ID: 0, From: "127.0.0.1:40000", To: f.listen}}
+	s.Connections = []report.TargetConnection{{ID: 0, From: "127.0.0.1:40000", To: f.listen}}
 	s.Connections[0].ConnectionUse = wire.ConnectionUse{SentBytes: 6787104, DataIn: 1658, Commands: 1664, Responses: 6}
-	s.Units = []ashlar.UnitUse{{LUN: 0}, {LUN: 1, Reads: 1658, ReadBytes: 6787104, Errors: 1}}
-	f.sessions = []ashlar.TargetSession{s}
+	s.Units = []report.UnitUse{{LUN: 0}, {LUN: 1, Reads: 1658, ReadBytes: 6787104, Errors: 1}}
+	f.sessions = []report.TargetSession{s}
 }
 
 // The transcripts are of tgt 1.0.85, but for what their first lines say.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func fields(s string) []string { return strings.Fields(s) }
@@ -52,7 +53,7 @@ func (j *job) showTargets(ctx context.Context) error {
 		return err
 	}
 	for _, t := range all.List {
-		var of []ashlar.TargetSession
+		var of []report.TargetSession
 		for _, s := range in {
 			if s.Target == t.Name {
 				of = append(of, s)
@@ -65,7 +66,7 @@ func (j *job) showTargets(ctx context.Context) error {
 	return nil
 }
 
-func (j *job) showTarget(ctx context.Context, t *admin.Target, in []ashlar.TargetSession) error {
+func (j *job) showTarget(ctx context.Context, t *admin.Target, in []report.TargetSession) error {
 	state := "ready"
 	if t.Offline {
 		state = "offline"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 func (j *job) target(ctx context.Context) error {
@@ -55,7 +56,7 @@ func (j *job) deleteTarget(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(in, func(s ashlar.TargetSession) bool { return s.Target == t.Name }) {
+		if slices.ContainsFunc(in, func(s report.TargetSession) bool { return s.Target == t.Name }) {
 			return refuse(targetActive)
 		}
 	}

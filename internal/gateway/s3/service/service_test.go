@@ -14,7 +14,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3test"
@@ -22,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/volume/bucket"
+	"github.com/ashlarfs/ashlar/report"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -72,7 +72,7 @@ func TestServiceFollowsTheConfiguration(t *testing.T) {
 	defer running.Wait()
 	defer stop()
 
-	report := func() state.S3Gateway {
+	reported := func() state.S3Gateway {
 		all, err := state.S3Gateways(f.Ctx, conn)
 		f.Check(err)
 		return all["g1"]
@@ -80,7 +80,7 @@ func TestServiceFollowsTheConfiguration(t *testing.T) {
 	hasSession := func() bool {
 		st, err := conn.Status(f.Ctx)
 		f.Check(err)
-		return slices.ContainsFunc(st.Sessions, func(s ashlar.SessionState) bool { return s.Name == state.S3Sessions+"g1" })
+		return slices.ContainsFunc(st.Sessions, func(s report.SessionState) bool { return s.Name == state.S3Sessions+"g1" })
 	}
 	f.Eventually("the service has started", s.Started)
 	if hasSession() || s.InUse() || s.Check(f.Ctx) != nil {
@@ -90,7 +90,7 @@ func TestServiceFollowsTheConfiguration(t *testing.T) {
 	key := &admin.S3Key{Name: "k", Buckets: []string{admin.AllBuckets}}
 	secret, err := conn.CreateS3Key(f.Ctx, key, "")
 	f.Check(err)
-	f.Eventually("the taken port is reported", func() bool { return strings.Contains(report().Problem, "address already in use") })
+	f.Eventually("the taken port is reported", func() bool { return strings.Contains(reported().Problem, "address already in use") })
 	if err := s.Check(f.Ctx); err != nil {
 		t.Errorf("the health check fails in a cluster without buckets: %v", err)
 	}
@@ -99,8 +99,8 @@ func TestServiceFollowsTheConfiguration(t *testing.T) {
 	f.Eventually("the health check fails", func() bool { return s.Check(f.Ctx) != nil })
 
 	f.Check(other.Close())
-	f.Eventually("the service recovers", func() bool { return report().Problem == "" && s.Check(f.Ctx) == nil })
-	if got := report().Endpoints; !slices.Equal(got, []string{"http://" + reserved.Addr}) {
+	f.Eventually("the service recovers", func() bool { return reported().Problem == "" && s.Check(f.Ctx) == nil })
+	if got := reported().Endpoints; !slices.Equal(got, []string{"http://" + reserved.Addr}) {
 		t.Errorf("endpoints: %q", got)
 	}
 	f.Check(otherFloating.Close())
@@ -124,7 +124,7 @@ func TestServiceFollowsTheConfiguration(t *testing.T) {
 	f.Eventually("the port is closed", func() bool {
 		_, err := floating.Do(f.Ctx, s3test.Request{Method: http.MethodGet})
 		_, refused := errors.AsType[*net.OpError](err)
-		return refused && len(report().Endpoints) == 0
+		return refused && len(reported().Endpoints) == 0
 	})
 
 	stop()

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // operations returns the rows for pools and nodes.
@@ -90,7 +91,7 @@ func (f *balancer) reportDevices(ctx context.Context, r *rpc.Request) (wire.Mess
 // collect reads the records about pools and disks that a placement.View lacks.
 func collect(tx meta.Tx, f *status.Facts) error {
 	v := f.Placement
-	f.ReplicasChosen, f.MissedRestore, f.Drives = map[uint32]bool{}, map[ashlar.NodeID]bool{}, map[wire.UUID][]ashlar.Drive{}
+	f.ReplicasChosen, f.MissedRestore, f.Drives = map[uint32]bool{}, map[ashlar.NodeID]bool{}, map[wire.UUID][]report.Drive{}
 	for _, p := range v.Pools {
 		f.ReplicasChosen[p.ID] = placement.ReplicasChosen(tx, p)
 	}
@@ -103,7 +104,7 @@ func collect(tx meta.Tx, f *status.Facts) error {
 		if !n.Up && errors.Is(placement.CheckNotNewer(tx, d), ashlar.Conflict) {
 			f.MissedRestore[n.ID] = true
 		}
-		var drives []ashlar.Drive
+		var drives []report.Drive
 		record, _, err := document.Value(tx, wire.DrivesPrefix(n.Name)+hex.EncodeToString(d.UUID[:]))
 		if err == nil && json.Unmarshal(record, &drives) == nil { // the status is valid without them
 			f.Drives[d.UUID] = drives

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // reportAmbiguous serves wire.ReportAmbiguous.
@@ -21,10 +22,10 @@ func (f *tracker) reportAmbiguous(ctx context.Context, r *rpc.Request) (wire.Mes
 		return nil, err
 	}
 	// Naming a file can be too slow for a transaction.
-	name, err := leader.Query(f.l, func(tx meta.Tx) (ashlar.FileName, error) {
+	name, err := leader.Query(f.l, func(tx meta.Tx) (report.FileName, error) {
 		owners, _, err := f.owners(tx, q.Chunk.Layer, q.Origin.Owner)
 		if len(owners) == 0 {
-			return ashlar.FileName{}, err
+			return report.FileName{}, err
 		}
 		names, err := namespace.FileNames(tx, owners[:1])
 		return names[owners[0]], err

@@ -14,12 +14,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // fileList has the affected files, without their names.
 type fileList struct {
-	byInode               map[ashlar.Inode]*ashlar.DamagedFile
-	all                   []ashlar.DamagedFile // sorted by inode
+	byInode               map[ashlar.Inode]*report.DamagedFile
+	all                   []report.DamagedFile // sorted by inode
 	unreadable, ambiguous status.DamagedFiles
 
 	// searched has the search results that still apply. unknown lists the layers that need a search.
@@ -27,9 +28,9 @@ type fileList struct {
 	unknown  []ashlar.LayerID
 }
 
-func (l *fileList) file(ino ashlar.Inode) *ashlar.DamagedFile {
+func (l *fileList) file(ino ashlar.Inode) *report.DamagedFile {
 	if l.byInode[ino] == nil {
-		l.byInode[ino] = &ashlar.DamagedFile{Inode: ino}
+		l.byInode[ino] = &report.DamagedFile{Inode: ino}
 	}
 	return l.byInode[ino]
 }
@@ -46,7 +47,7 @@ func (f *tracker) owners(tx meta.Tx, id ashlar.LayerID, hint ashlar.Inode) (file
 
 // files attributes all reported blocks to files.
 func (f *tracker) files(tx meta.Tx) (*fileList, error) {
-	l := &fileList{byInode: map[ashlar.Inode]*ashlar.DamagedFile{}, searched: map[ashlar.LayerID]ashlar.Inode{}}
+	l := &fileList{byInode: map[ashlar.Inode]*report.DamagedFile{}, searched: map[ashlar.LayerID]ashlar.Inode{}}
 	if err := cmp.Or(f.addUnreadable(tx, l), addAmbiguous(tx, l)); err != nil {
 		return nil, err
 	}
@@ -68,7 +69,7 @@ func (f *tracker) files(tx meta.Tx) (*fileList, error) {
 
 // limitToSize caps the counts at the file's number of blocks. A chunkserver does not know the size, so it counts
 // all blocks of a chunk whose file is lost. A file stays listed even if it is empty.
-func limitToSize(tx meta.Tx, file *ashlar.DamagedFile) error {
+func limitToSize(tx meta.Tx, file *report.DamagedFile) error {
 	var i namespace.Inode
 	exists, err := key.Load(tx, key.Inode(file.Inode), &i)
 	if exists {
@@ -127,7 +128,7 @@ func fileExists(tx meta.Tx, ino ashlar.Inode) bool {
 	return ok
 }
 
-func addNames(tx meta.Tx, files []ashlar.DamagedFile) error {
+func addNames(tx meta.Tx, files []report.DamagedFile) error {
 	inodes := make([]ashlar.Inode, len(files))
 	for i := range files {
 		inodes[i] = files[i].Inode
@@ -166,7 +167,7 @@ func (f *tracker) listDamaged(ctx context.Context, r *rpc.Request) (wire.Message
 		if err != nil {
 			return nil, err
 		}
-		files := slices.DeleteFunc(list.all, func(file ashlar.DamagedFile) bool { return file.Inode <= after })
+		files := slices.DeleteFunc(list.all, func(file report.DamagedFile) bool { return file.Inode <= after })
 		files = files[:min(len(files), wire.DamagedFilesMax)]
 		return &wire.DamagedFiles{Files: files, Incomplete: list.unreadable.Incomplete || list.ambiguous.Incomplete}, addNames(tx, files)
 	})

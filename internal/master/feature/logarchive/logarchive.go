@@ -11,13 +11,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -158,13 +158,13 @@ func (a *Archiver) NeedsBackup() bool {
 }
 
 // Status describes the archive.
-func (a *Archiver) Status() *ashlar.MetadataArchiveStatus {
+func (a *Archiver) Status() *report.MetadataArchiveStatus {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.record.Backup == 0 {
-		return &ashlar.MetadataArchiveStatus{State: ashlar.ArchiveOff}
+		return &report.MetadataArchiveStatus{State: report.ArchiveOff}
 	}
-	out := &ashlar.MetadataArchiveStatus{State: ashlar.ArchiveOK, Index: a.record.Backup}
+	out := &report.MetadataArchiveStatus{State: report.ArchiveOK, Index: a.record.Backup}
 	cause := "no data disk that works has all changes since the newest backup"
 	for _, s := range a.streams {
 		if out.Bytes = max(out.Bytes, s.state.Bytes); s.state.First <= a.record.Backup+1 {
@@ -178,7 +178,7 @@ func (a *Archiver) Status() *ashlar.MetadataArchiveStatus {
 	}
 	out.Lag = max(a.log.Position().Index, out.Index) - out.Index
 	if len(out.Disks) == 0 && a.term.Clock.Now().Sub(a.complete) >= gapAfter {
-		out.State, out.Error = ashlar.ArchiveGap, cause
+		out.State, out.Error = report.ArchiveGap, cause
 	}
 	return out
 }

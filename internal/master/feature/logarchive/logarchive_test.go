@@ -22,6 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // cluster is a leader whose four nodes have one disk each. The address of a node is its number.
@@ -112,7 +113,7 @@ func (c *cluster) truncate() (delay time.Duration, archived bool) {
 	return time.Since(began), newest == index
 }
 
-func (c *cluster) statusAfter(d time.Duration) *ashlar.MetadataArchiveStatus {
+func (c *cluster) statusAfter(d time.Duration) *report.MetadataArchiveStatus {
 	c.ok(c.Wait(c.t.Context(), nil, d))
 	synctest.Wait()
 	return c.a.Status()
@@ -151,11 +152,11 @@ func TestAnUnwritableArchiveDelaysOnlyOneRequestAndIsReported(t *testing.T) {
 		}
 		c.compacted.Store(12)
 		c.failing.Clear()
-		if s := c.statusAfter(2 * gapAfter); s.State != ashlar.ArchiveGap || s.Index != 10 || !c.a.NeedsBackup() {
+		if s := c.statusAfter(2 * gapAfter); s.State != report.ArchiveGap || s.Index != 10 || !c.a.NeedsBackup() {
 			t.Errorf("without the entries 11 and 12, the status is %+v", s)
 		}
 		c.ok(c.a.EndBackup(t.Context(), c.applied.Load()))
-		if _, archived := c.truncate(); !archived || c.statusAfter(time.Second).State != ashlar.ArchiveOK || c.a.NeedsBackup() {
+		if _, archived := c.truncate(); !archived || c.statusAfter(time.Second).State != report.ArchiveOK || c.a.NeedsBackup() {
 			t.Errorf("after a backup, the status is %+v", c.a.Status())
 		}
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 type manager struct {
@@ -44,7 +45,7 @@ func (f *manager) planLoss(ctx context.Context, r *rpc.Request) (wire.Message, e
 	if err != nil {
 		return nil, err
 	}
-	plan := ashlar.Loss{Disks: slices.Compact(slices.Sorted(slices.Values(q.Disks))), Restored: q.Restored}
+	plan := report.Loss{Disks: slices.Compact(slices.Sorted(slices.Values(q.Disks))), Restored: q.Restored}
 	if len(plan.Disks) == 0 || plan.Restored && len(plan.Disks) > 1 {
 		return nil, ashlar.E("plan a loss", ashlar.Invalid, "", errors.New("the request must name one restored disk, or at least one lost disk"))
 	}
@@ -56,7 +57,7 @@ func (f *manager) planLoss(ctx context.Context, r *rpc.Request) (wire.Message, e
 		return nil, err
 	}
 	for _, g := range groups {
-		lost := ashlar.LostGroup{ID: g.ID, Epoch: g.Epoch}
+		lost := report.LostGroup{ID: g.ID, Epoch: g.Epoch}
 		if plan.Restored {
 			lost.Older = plan.Disks[0]
 		} else if lost.Older, lost.Partial, err = f.newestSurvivor(ctx, v, g); err != nil {
@@ -190,7 +191,7 @@ func (f *manager) restoreStacks(ctx context.Context, page *dataloss.StackPage) e
 }
 
 // acceptLoss makes the last step, as soon as the disks have recorded that their dropped replicas are replaced.
-func (f *manager) acceptLoss(ctx context.Context, by *rpc.Peer, loss *ashlar.Loss) (wire.Message, error) {
+func (f *manager) acceptLoss(ctx context.Context, by *rpc.Peer, loss *report.Loss) (wire.Message, error) {
 	v, err := f.l.Placement()
 	if err != nil {
 		return nil, err
@@ -217,7 +218,7 @@ func (f *manager) acceptLoss(ctx context.Context, by *rpc.Peer, loss *ashlar.Los
 	})
 }
 
-func lossEvents(loss *ashlar.Loss) []wire.Event {
+func lossEvents(loss *report.Loss) []wire.Event {
 	older := loss.OlderReplicas()
 	events := []wire.Event{{Kind: wire.EventLoss, Subject: fmt.Sprint(loss.ID), What: fmt.Sprintf(
 		"accepted: %d placement groups given up, %d continued with an older replica, %d files affected", len(loss.Groups)-older, older, loss.Files)}}

@@ -22,6 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // Archive is the archive of the log entries that follow the backups. logarchive.Archiver describes the methods.
@@ -30,7 +31,7 @@ type Archive interface {
 	EndBackup(ctx context.Context, index uint64) error
 	NeedsBackup() bool
 	Disks() []wire.UUID
-	Status() *ashlar.MetadataArchiveStatus
+	Status() *report.MetadataArchiveStatus
 }
 
 type manager struct {
@@ -129,7 +130,7 @@ func (f *manager) step(ctx context.Context) error {
 }
 
 // backUp takes one backup and records the result. It fails unless the backup is in every place that it should be.
-func (f *manager) backUp(ctx context.Context, j *leader.Job, by *rpc.Peer, before *record) (*ashlar.MetadataBackup, error) {
+func (f *manager) backUp(ctx context.Context, j *leader.Job, by *rpc.Peer, before *record) (*report.MetadataBackup, error) {
 	attempted, trust := f.term.ClusterTime(), f.trustVersion()
 	b, failure := f.storeBackup(ctx, j, before)
 	err := f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
@@ -210,7 +211,7 @@ func (f *manager) collect(tx meta.Tx, facts *status.Facts) error {
 	if err != nil {
 		return err
 	}
-	s := &ashlar.MetadataBackupStatus{
+	s := &report.MetadataBackupStatus{
 		Interval: rec.Interval.Seconds(), Keep: int(rec.Keep), Directory: rec.Directory,
 		Last: rec.Last, Bytes: rec.Bytes, Copies: int(rec.Copies), Error: rec.Error, Running: f.backups.running(),
 	}

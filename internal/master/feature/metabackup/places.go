@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile/agefile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -61,8 +62,8 @@ type backupPlace struct {
 
 func (p *backupPlace) String() string { return p.node + ":" + p.Dir }
 
-func (p *backupPlace) copyOf(f *wire.BackupFile) ashlar.MetadataCopy {
-	c := ashlar.MetadataCopy{Node: p.node, Addr: p.addr, Path: path.Join(p.Dir, f.ID+backupfile.Suffix), Bytes: f.Size, Error: f.Error}
+func (p *backupPlace) copyOf(f *wire.BackupFile) report.MetadataCopy {
+	c := report.MetadataCopy{Node: p.node, Addr: p.addr, Path: path.Join(p.Dir, f.ID+backupfile.Suffix), Bytes: f.Size, Error: f.Error}
 	if p.encrypted[f.ID] {
 		c.Path += agefile.Extension
 	}
@@ -93,13 +94,13 @@ func (c *Places) onDisks(ctx context.Context, addrs []string) (places []*backupP
 
 // catalog returns the backups in some places, newest first. The order follows the log, not the clock.
 // A backup without a readable header comes first, so that a restore names it.
-func catalog(places []*backupPlace) []*ashlar.MetadataBackup {
-	byID := map[string]*ashlar.MetadataBackup{}
+func catalog(places []*backupPlace) []*report.MetadataBackup {
+	byID := map[string]*report.MetadataBackup{}
 	for _, p := range places {
 		for _, f := range p.Files {
 			b := byID[f.ID]
 			if b == nil {
-				b = &ashlar.MetadataBackup{ID: f.ID}
+				b = &report.MetadataBackup{ID: f.ID}
 				byID[f.ID] = b
 			}
 			if b.Copies = append(b.Copies, p.copyOf(&f)); f.Error == "" {
@@ -107,13 +108,13 @@ func catalog(places []*backupPlace) []*ashlar.MetadataBackup {
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Values(byID), func(a, b *ashlar.MetadataBackup) int {
+	return slices.SortedFunc(maps.Values(byID), func(a, b *report.MetadataBackup) int {
 		return cmp.Or(cmp.Compare(min(a.History, 1), min(b.History, 1)), cmp.Compare(b.History, a.History), cmp.Compare(b.Index, a.Index), cmp.Compare(b.ID, a.ID))
 	})
 }
 
 // Backups returns the backups on the data disks of some nodes, newest first.
-func (c *Places) Backups(ctx context.Context, addrs []string) []*ashlar.MetadataBackup {
+func (c *Places) Backups(ctx context.Context, addrs []string) []*report.MetadataBackup {
 	return catalog(c.onDisks(ctx, addrs))
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -40,7 +41,7 @@ type backupRun struct {
 
 // storeBackup returns the backup with its verified copies, or nil if it has none. It also returns an
 // error if the backup lacks a copy that it should have.
-func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (*ashlar.MetadataBackup, error) {
+func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (*report.MetadataBackup, error) {
 	v, err := f.l.Placement()
 	if err != nil {
 		return nil, err

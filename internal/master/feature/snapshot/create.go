@@ -101,7 +101,7 @@ func (f *manager) takeSnapshot(ctx context.Context, by *rpc.Peer, o *wire.Operat
 
 // beginSnapshot commits a pending snapshot at a moment at which no client buffers a change of the volume.
 func (f *manager) beginSnapshot(ctx context.Context, need *namespace.NeedSnapshot) (uint64, *seal.Seal, error) {
-	writers := lease.Selection{Volume: need.Volume, Keep: ashlar.LeaseShared}
+	writers := lease.Selection{Volume: need.Volume, Keep: wire.LeaseShared}
 	for limit := pauseMin; ; limit = min(2*limit, pauseMax) {
 		// A client that has died, or a truncation that waits for a disk, must not stop all other writers.
 		inos, complete, err := f.appliedLeases(writers)

@@ -26,7 +26,7 @@ func (f *manager) appliedLeases(s lease.Selection) (inos []ashlar.Inode, complet
 }
 
 // recallOnce recalls the leases on some inodes, and waits for the answers. Clients may get the leases again.
-func (f *manager) recallOnce(ctx context.Context, inos []ashlar.Inode, keep ashlar.LeaseMode) error {
+func (f *manager) recallOnce(ctx context.Context, inos []ashlar.Inode, keep wire.LeaseMode) error {
 	for first := true; first || len(inos) > 0; first = false {
 		n := min(len(inos), wire.RecallsMax)
 		s := f.leasing.Leases.Sweep(inos[:n], keep)

@@ -11,12 +11,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // ownersMax bounds the pairs of a volume and a user that a census tells apart.
 const ownersMax = 1 << 17
 
-type figures = ashlar.UsageFigures
+type figures = report.UsageFigures
 
 func add(sum *figures, f figures) {
 	sum.Files, sum.Size, sum.Stored = sum.Files+f.Files, sum.Size+f.Size, sum.Stored+f.Stored
@@ -35,7 +36,7 @@ type census struct {
 	percent  atomic.Int32
 
 	mu      sync.Mutex // a preview is read while its scan runs
-	state   ashlar.UsageState
+	state   report.UsageState
 	volumes map[ashlar.VolumeID]*volume
 	erasing volume // stands for all permanently deleted volumes
 	images  []*image
@@ -84,7 +85,7 @@ type image struct {
 
 func newCensus(t *leader.Term, p pool) *census {
 	return &census{
-		pool: p, began: t.Clock.Now(), measured: time.Unix(0, t.ClusterTime()).UTC(), state: ashlar.UsageCounting,
+		pool: p, began: t.Clock.Now(), measured: time.Unix(0, t.ClusterTime()).UTC(), state: report.UsageCounting,
 		volumes: map[ashlar.VolumeID]*volume{}, erasing: volume{deleted: true}, owners: map[owner]*figures{}, dirs: newTree(directoriesMax),
 	}
 }

@@ -12,11 +12,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // query is a valid request.
 type query struct {
-	by     ashlar.UsageView
+	by     report.UsageView
 	volume ashlar.VolumeID // 0 for all
 	dir    ashlar.Inode
 	limit  int
@@ -24,7 +25,7 @@ type query struct {
 
 // resolve checks a request, and finds its directory in the current metadata.
 func resolve(tx meta.Tx, m *wire.GetUsage) (*query, error) {
-	q := &query{by: ashlar.UsageView(m.By), limit: int(min(cmp.Or(m.Limit, ashlar.UsageEntriesMax), ashlar.UsageEntriesMax))}
+	q := &query{by: report.UsageView(m.By), limit: int(min(cmp.Or(m.Limit, report.UsageEntriesMax), report.UsageEntriesMax))}
 	name := path.Clean("/" + m.Path)
 	invalid := func(why string) (*query, error) { return nil, ashlar.E("usage", ashlar.Invalid, "", errors.New(why)) }
 	switch {
@@ -34,9 +35,9 @@ func resolve(tx meta.Tx, m *wire.GetUsage) (*query, error) {
 		return invalid("the path needs a volume")
 	case m.Volume == "":
 		return q, nil
-	case q.by == ashlar.UsageByImage:
+	case q.by == report.UsageByImage:
 		return invalid("images are not in a volume: leave out the volume")
-	case q.by != ashlar.UsageByDirectory && name != "/":
+	case q.by != report.UsageByDirectory && name != "/":
 		return invalid(fmt.Sprintf("the usage by %s is known only for whole volumes: write %s:/", q.by, m.Volume))
 	}
 	id, ok, err := key.LoadNumber(tx, key.VolumeName(m.Volume))

@@ -11,19 +11,20 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // views has the function that lists the entries of each view.
-var views = map[ashlar.UsageView]func(*listing){
-	ashlar.UsageByDirectory: (*listing).byDirectory,
-	ashlar.UsageByOwner:     (*listing).byOwner,
-	ashlar.UsageByImage:     (*listing).byImage,
-	ashlar.UsageBySnapshot:  (*listing).bySnapshot,
-	ashlar.UsageByTrash:     (*listing).byTrash,
+var views = map[report.UsageView]func(*listing){
+	report.UsageByDirectory: (*listing).byDirectory,
+	report.UsageByOwner:     (*listing).byOwner,
+	report.UsageByImage:     (*listing).byImage,
+	report.UsageBySnapshot:  (*listing).bySnapshot,
+	report.UsageByTrash:     (*listing).byTrash,
 }
 
 // roleKinds has the kind of entry for each role that the tree of directories counts.
-var roleKinds = map[role]ashlar.UsageKind{named: ashlar.UsageDirectory, oldVersion: ashlar.UsageVersions, upload: ashlar.UsageUploads, open: ashlar.UsageOpen}
+var roleKinds = map[role]report.UsageKind{named: report.UsageDirectory, oldVersion: report.UsageVersions, upload: report.UsageUploads, open: report.UsageOpen}
 
 // listing has all entries of a view, in any order.
 type listing struct {
@@ -35,18 +36,18 @@ type listing struct {
 }
 
 type row struct {
-	ashlar.UsageEntry
+	report.UsageEntry
 	subdir ashlar.Inode // whose name has yet to be read
 }
 
 // report answers the query from a census. The names of directories are the current ones.
-func (q *query) report(tx meta.Tx, c *census) (*ashlar.Usage, error) {
+func (q *query) report(tx meta.Tx, c *census) (*report.Usage, error) {
 	c.mu.Lock()
 	l := &listing{query: q, c: c}
 	views[q.by](l)
-	u := &ashlar.Usage{
-		By: q.by, State: c.state, Measured: c.measured, Total: l.total, Entries: []ashlar.UsageEntry{},
-		MissingGroups: c.missingGroups, Sampled: c.sampled, Condensed: c.dirs.condensed && q.by == ashlar.UsageByDirectory && q.dir != 0,
+	u := &report.Usage{
+		By: q.by, State: c.state, Measured: c.measured, Total: l.total, Entries: []report.UsageEntry{},
+		MissingGroups: c.missingGroups, Sampled: c.sampled, Condensed: c.dirs.condensed && q.by == report.UsageByDirectory && q.dir != 0,
 	}
 	c.mu.Unlock()
 
@@ -68,7 +69,7 @@ func (q *query) report(tx meta.Tx, c *census) (*ashlar.Usage, error) {
 		}
 	}
 	if l.other != (figures{}) {
-		u.Entries = append(u.Entries, ashlar.UsageEntry{Kind: ashlar.UsageOther, UsageFigures: l.other})
+		u.Entries = append(u.Entries, report.UsageEntry{Kind: report.UsageOther, UsageFigures: l.other})
 	}
 	return u, nil
 }
@@ -91,20 +92,20 @@ func currentName(tx meta.Tx, parent, dir ashlar.Inode) (string, error) {
 	return entry.Name, err
 }
 
-func (l *listing) add(kind ashlar.UsageKind, name string, f figures) {
+func (l *listing) add(kind report.UsageKind, name string, f figures) {
 	add(&l.total, f)
-	l.rows = append(l.rows, row{UsageEntry: ashlar.UsageEntry{Kind: kind, Name: ashlar.Name(name), UsageFigures: f}})
+	l.rows = append(l.rows, row{UsageEntry: report.UsageEntry{Kind: kind, Name: ashlar.Name(name), UsageFigures: f}})
 }
 
-func (l *listing) addUnlessEmpty(kind ashlar.UsageKind, name string, f figures) {
+func (l *listing) addUnlessEmpty(kind report.UsageKind, name string, f figures) {
 	if f != (figures{}) {
 		l.add(kind, name, f)
 	}
 }
 
 // addDeletable adds a snapshot or a trash.
-func (l *listing) addDeletable(kind ashlar.UsageKind, name string, f figures, frees uint64) {
-	if l.add(kind, name, f); l.c.state == ashlar.UsageComplete {
+func (l *listing) addDeletable(kind report.UsageKind, name string, f figures, frees uint64) {
+	if l.add(kind, name, f); l.c.state == report.UsageComplete {
 		l.rows[len(l.rows)-1].Frees = &frees
 	}
 }
@@ -124,7 +125,7 @@ func (l *listing) volumes() iter.Seq[*volume] {
 // totals returns the figures of a volume's files and trash. Its counters stand in for an unfinished count.
 func (l *listing) totals(v *volume) (files, trash figures) {
 	switch {
-	case l.c.state != ashlar.UsageCounting || !l.c.pool.isAll():
+	case l.c.state != report.UsageCounting || !l.c.pool.isAll():
 		return v.files, v.trash
 	case v.images: // its counters include the snapshots
 		return v.files, v.countedTrash
@@ -144,18 +145,18 @@ func (l *listing) overview() {
 	for v := range l.volumes() {
 		switch files, trash := l.totals(v); {
 		case v.deleted:
-			l.add(ashlar.UsageDeletedVolume, v.name, l.whole(v))
+			l.add(report.UsageDeletedVolume, v.name, l.whole(v))
 		case v.images:
-			l.addUnlessEmpty(ashlar.UsageImages, v.name, files)
-			l.addUnlessEmpty(ashlar.UsageImageSnapshots, v.name, figures{Stored: v.snapshotData})
-			l.addUnlessEmpty(ashlar.UsageImageTrash, v.name, trash)
+			l.addUnlessEmpty(report.UsageImages, v.name, files)
+			l.addUnlessEmpty(report.UsageImageSnapshots, v.name, figures{Stored: v.snapshotData})
+			l.addUnlessEmpty(report.UsageImageTrash, v.name, trash)
 		default:
-			l.add(ashlar.UsageVolume, v.name, files)
-			l.addUnlessEmpty(ashlar.UsageSnapshots, v.name, figures{Stored: v.snapshotData})
-			l.addUnlessEmpty(ashlar.UsageTrash, v.name, trash)
+			l.add(report.UsageVolume, v.name, files)
+			l.addUnlessEmpty(report.UsageSnapshots, v.name, figures{Stored: v.snapshotData})
+			l.addUnlessEmpty(report.UsageTrash, v.name, trash)
 		}
 	}
-	l.addUnlessEmpty(ashlar.UsageErasing, "", l.whole(&l.c.erasing))
+	l.addUnlessEmpty(report.UsageErasing, "", l.whole(&l.c.erasing))
 }
 
 func (l *listing) byDirectory() {
@@ -181,7 +182,7 @@ func (l *listing) byDirectory() {
 	if l.c.pool.isAll() { // the directory itself has been counted
 		files = minus(files, figures{Files: 1})
 	}
-	l.addUnlessEmpty(ashlar.UsageFiles, "", files)
+	l.addUnlessEmpty(report.UsageFiles, "", files)
 	l.total = totals[at]
 }
 
@@ -195,7 +196,7 @@ func (l *listing) byOwner() {
 		}
 	}
 	for uid, f := range users {
-		l.add(ashlar.UsageOwner, fmt.Sprint(uid), f)
+		l.add(report.UsageOwner, fmt.Sprint(uid), f)
 	}
 	var all figures
 	for v := range l.volumes() {
@@ -208,8 +209,8 @@ func (l *listing) byOwner() {
 
 func (l *listing) byImage() {
 	for _, m := range l.c.images {
-		l.add(ashlar.UsageImage, m.name, figures{Files: 1, Size: m.size, Stored: m.stored})
-		l.addUnlessEmpty(ashlar.UsageSnapshots, m.name, figures{Stored: m.snapshotData})
+		l.add(report.UsageImage, m.name, figures{Files: 1, Size: m.size, Stored: m.stored})
+		l.addUnlessEmpty(report.UsageSnapshots, m.name, figures{Stored: m.snapshotData})
 	}
 }
 
@@ -217,7 +218,7 @@ func (l *listing) bySnapshot() {
 	var all figures
 	list := func(s *snapshot) {
 		if s.name != "" {
-			l.addDeletable(ashlar.UsageSnapshot, s.name, figures{Size: s.size, Stored: s.frees}, s.frees)
+			l.addDeletable(report.UsageSnapshot, s.name, figures{Size: s.size, Stored: s.frees}, s.frees)
 		}
 	}
 	for v := range l.volumes() {
@@ -236,19 +237,19 @@ func (l *listing) bySnapshot() {
 			}
 		}
 	}
-	l.addUnlessEmpty(ashlar.UsageShared, "", minus(all, l.total))
+	l.addUnlessEmpty(report.UsageShared, "", minus(all, l.total))
 }
 
 func (l *listing) byTrash() {
 	for v := range l.volumes() {
 		switch _, trash := l.totals(v); {
 		case v.deleted:
-			l.addDeletable(ashlar.UsageDeletedVolume, v.name, l.whole(v), l.whole(v).Stored)
+			l.addDeletable(report.UsageDeletedVolume, v.name, l.whole(v), l.whole(v).Stored)
 		case trash == figures{}:
 		case v.images:
-			l.addDeletable(ashlar.UsageImageTrash, v.name, trash, v.trashFrees)
+			l.addDeletable(report.UsageImageTrash, v.name, trash, v.trashFrees)
 		default:
-			l.addDeletable(ashlar.UsageTrash, v.name, trash, v.trashFrees)
+			l.addDeletable(report.UsageTrash, v.name, trash, v.trashFrees)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -74,10 +75,10 @@ func (s *scan) finish() error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if s.meter == nil {
-		s.c.state = ashlar.UsageSizes
+		s.c.state = report.UsageSizes
 		return nil
 	}
-	s.c.state = ashlar.UsageComplete
+	s.c.state = report.UsageComplete
 	return s.meter.flush()
 }
 

@@ -12,12 +12,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -85,7 +85,7 @@ func (f *reporter) getUsage(ctx context.Context, r *rpc.Request) (wire.Message, 
 	if err != nil && await == 0 {
 		return nil, fmt.Errorf("cannot measure the used space: %w", err)
 	}
-	u, err := leader.Query(f.l, func(tx meta.Tx) (*ashlar.Usage, error) { return q.report(tx, shown) })
+	u, err := leader.Query(f.l, func(tx meta.Tx) (*report.Usage, error) { return q.report(tx, shown) })
 	if err != nil {
 		return nil, err
 	}

@@ -13,14 +13,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
 	noTrash   = 0
 	withTrash = int64(time.Hour)
 
-	byDirectory = ashlar.UsageByDirectory
-	bySnapshot  = ashlar.UsageBySnapshot
+	byDirectory = report.UsageByDirectory
+	bySnapshot  = report.UsageBySnapshot
 )
 
 func inWorld(t *testing.T, trashRetention int64, f func(w *world, root ashlar.Inode)) {
@@ -45,7 +46,7 @@ func TestHardLinksHolesAndClonesAreStoredOnce(t *testing.T) {
 		w.want(byDirectory, "", "volume v 7 1215 160")
 		w.want(byDirectory, "v:/", "directory a 3 100 100", "directory b 2 115 50", "files 1 1000 10")
 		w.want(byDirectory, "v:/a/", "directory inner 2 100 100")
-		w.want(ashlar.UsageByOwner, "v:", "owner 0 6 215 150", "owner 7 1 1000 10")
+		w.want(report.UsageByOwner, "v:", "owner 0 6 215 150", "owner 7 1 1000 10")
 
 		u, _, err := w.try(wire.GetUsage{By: "directory", Volume: "v", Limit: 1})
 		w.check(err)
@@ -121,12 +122,12 @@ func TestTheTrashFreesNothingThatASnapshotOrACloneHas(t *testing.T) {
 		w.do(&wire.Remove{Parent: root, Name: "new"})
 
 		w.want(byDirectory, "", "trash v 2 120 105", "volume v 3 20 20")
-		w.want(ashlar.UsageByTrash, "", "trash v 2 120 105 frees 5")
+		w.want(report.UsageByTrash, "", "trash v 2 120 105 frees 5")
 		w.want(bySnapshot, "", "snapshot v@one 0 100 0 frees 0")
 
 		w.do(&wire.DeleteVolume{Name: "v", Force: true})
-		w.want(ashlar.UsageByTrash, "", "deleted-volume v 5 140 125 frees 125")
-		w.want(ashlar.UsageByOwner, "")
+		w.want(report.UsageByTrash, "", "deleted-volume v 5 140 125 frees 125")
+		w.want(report.UsageByOwner, "")
 		w.do(&wire.EraseVolume{Volume: w.volume.ID})
 		w.want(byDirectory, "", "erasing 5 140 125")
 	})
@@ -174,14 +175,14 @@ func TestImagesShareTheirBlocksWithSnapshotsAndClones(t *testing.T) {
 		w.write(vm, 880, 920)
 		const description = `{"inode": %d, "size": 1000, "snapshots": [{"name": "a", "inode": %d, "size": 1000}]}`
 		describe("vm", description, vm, snap)
-		w.want(ashlar.UsageByImage, "", "image default/vm 1 1000 120", "snapshots default/vm 0 0 20")
+		w.want(report.UsageByImage, "", "image default/vm 1 1000 120", "snapshots default/vm 0 0 20")
 		w.want(bySnapshot, "", "snapshot default/vm@a 0 1000 20 frees 20")
 		w.want(byDirectory, "", "images default 1 1000 120", "image-snapshots default 0 0 20", "volume v 1 0 0")
 
 		twin := w.clone(snap, root, "twin")
 		w.write(twin, 0, 3)
 		describe("twin", `{"inode": %d, "size": 1000}`, twin)
-		w.want(ashlar.UsageByImage, "", "image default/vm 1 1000 120", "image default/twin 1 1000 23")
+		w.want(report.UsageByImage, "", "image default/vm 1 1000 120", "image default/twin 1 1000 23")
 		w.want(bySnapshot, "", "snapshot default/vm@a 0 1000 0 frees 0")
 	})
 }
@@ -191,7 +192,7 @@ func TestANewLeaderShowsSizesWhileTheDisksAreSlow(t *testing.T) {
 		file := w.create(w.mkdir(root, "a"), "file", 60, 100)
 		gate := make(chan struct{})
 		w.beforeMeasure = func() error { <-gate; return nil }
-		ask := func(m wire.GetUsage, state ashlar.UsageState, measuring bool, entries ...string) (*ashlar.Usage, uint64) {
+		ask := func(m wire.GetUsage, state report.UsageState, measuring bool, entries ...string) (*report.Usage, uint64) {
 			t.Helper()
 			m.By, m.Volume = "directory", "v"
 			began := time.Now()
@@ -202,23 +203,23 @@ func TestANewLeaderShowsSizesWhileTheDisksAreSlow(t *testing.T) {
 			}
 			return u, await
 		}
-		ask(wire.GetUsage{}, ashlar.UsageSizes, true, "directory a 2 100 0")
-		_, await := ask(wire.GetUsage{Await: 5}, ashlar.UsageSizes, true, "directory a 2 100 0") // from the previous leader
+		ask(wire.GetUsage{}, report.UsageSizes, true, "directory a 2 100 0")
+		_, await := ask(wire.GetUsage{Await: 5}, report.UsageSizes, true, "directory a 2 100 0") // from the previous leader
 		gate <- struct{}{}
-		if _, await = ask(wire.GetUsage{Await: await}, ashlar.UsageComplete, false, "directory a 2 100 40"); await != 0 {
+		if _, await = ask(wire.GetUsage{Await: await}, report.UsageComplete, false, "directory a 2 100 40"); await != 0 {
 			t.Errorf("the client still waits for measurement %d", await)
 		}
 
 		// Recent figures are not measured again. Old ones are shown with their age meanwhile.
 		w.write(file, 0, 10)
-		ask(wire.GetUsage{}, ashlar.UsageComplete, false, "directory a 2 100 40")
+		ask(wire.GetUsage{}, report.UsageComplete, false, "directory a 2 100 40")
 		<-time.After(time.Hour)
-		if u, _ := ask(wire.GetUsage{}, ashlar.UsageComplete, true, "directory a 2 100 40"); u.Age < 3600 {
+		if u, _ := ask(wire.GetUsage{}, report.UsageComplete, true, "directory a 2 100 40"); u.Age < 3600 {
 			t.Errorf("the age is %v s", u.Age)
 		}
 		gate <- struct{}{}
 		synctest.Wait()
-		ask(wire.GetUsage{}, ashlar.UsageComplete, false, "directory a 2 100 50")
+		ask(wire.GetUsage{}, report.UsageComplete, false, "directory a 2 100 50")
 	})
 }
 

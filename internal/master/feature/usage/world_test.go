@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // testLeader locks the store for each read, so that a request can be served while a scan waits.
@@ -174,7 +175,7 @@ func (w *world) deleteSnapshot(id uint64) {
 	}
 }
 
-func (w *world) try(m wire.GetUsage) (u *ashlar.Usage, await uint64, err error) {
+func (w *world) try(m wire.GetUsage) (u *report.Usage, await uint64, err error) {
 	reply, err := w.f.getUsage(w.t.Context(), &rpc.Request{Msg: &m})
 	if err != nil {
 		return nil, 0, err
@@ -184,11 +185,11 @@ func (w *world) try(m wire.GetUsage) (u *ashlar.Usage, await uint64, err error) 
 }
 
 // want measures again, and compares a report. at is empty or VOLUME:/PATH.
-func (w *world) want(by ashlar.UsageView, at string, entries ...string) *ashlar.Usage {
+func (w *world) want(by report.UsageView, at string, entries ...string) *report.Usage {
 	w.t.Helper()
 	m := wire.GetUsage{By: string(by), Refresh: true}
 	m.Volume, m.Path, _ = strings.Cut(at, ":")
-	var u *ashlar.Usage
+	var u *report.Usage
 	for ; m.Refresh || m.Await != 0; m.Refresh = false {
 		var err error
 		u, m.Await, err = w.try(m)
@@ -199,7 +200,7 @@ func (w *world) want(by ashlar.UsageView, at string, entries ...string) *ashlar.
 }
 
 // compare expects entries of the form "KIND NAME FILES SIZE STORED".
-func (w *world) compare(u *ashlar.Usage, entries ...string) {
+func (w *world) compare(u *report.Usage, entries ...string) {
 	w.t.Helper()
 	var got []string
 	var stored uint64

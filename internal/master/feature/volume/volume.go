@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -82,8 +83,8 @@ func setVolumeEvent(_ meta.Tx, m *wire.SetVolume) wire.Event {
 
 func setSnapdirEvent(_ meta.Tx, m *wire.SetSnapdir) wire.Event {
 	var d audit.Details
-	d.Addf(m.Visible, "snapdir %s", ashlar.SnapdirVisible)
-	d.Addf(!m.Visible, "snapdir %s", ashlar.SnapdirHidden)
+	d.Addf(m.Visible, "snapdir %s", report.SnapdirVisible)
+	d.Addf(!m.Visible, "snapdir %s", report.SnapdirHidden)
 	return d.Event(wire.EventVolume, m.Volume, "changed")
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 
 // FoundFile is one name of a file.
 type FoundFile struct {
-	Name  ashlar.FileName
+	Name  report.FileName
 	Inode *Inode
 }
 
@@ -61,7 +62,7 @@ type scannedDir struct {
 // records, from a cursor on. The first cursor is empty, and next is nil after the last page. scanned
 // counts the inodes that it read.
 //
-// A file without a path is first returned with the type ashlar.NameNone. If it is an image or belongs
+// A file without a path is first returned with the type report.NameNone. If it is an image or belongs
 // to a bucket, it is returned again later with that name.
 func ScanFiles(tx key.Tx, cursor []byte, steps int, match func(*Inode) bool) (files []FoundFile, next []byte, scanned uint64, err error) {
 	s := &fileScan{op: &op{tx: tx, name: "search files"}, match: match, steps: steps, dirs: map[ashlar.Inode]scannedDir{}}
@@ -138,7 +139,7 @@ func (s *fileScan) matching(ino ashlar.Inode) (*Inode, error) {
 }
 
 // add adds a name if its file matches.
-func (s *fileScan) add(ino ashlar.Inode, name ashlar.FileName) (added bool, err error) {
+func (s *fileScan) add(ino ashlar.Inode, name report.FileName) (added bool, err error) {
 	i, err := s.matching(ino)
 	if i != nil {
 		s.found = append(s.found, FoundFile{name, i})
@@ -157,7 +158,7 @@ func (s *fileScan) visitInode(k, _ []byte) error {
 		return err
 	}
 	if i.Attr.Nlink == 0 {
-		s.found = append(s.found, FoundFile{ashlar.FileName{Type: ashlar.NameNone}, i})
+		s.found = append(s.found, FoundFile{report.FileName{Type: report.NameNone}, i})
 		return nil
 	}
 	return s.addPath(i, i.Parent, i.Cookie)
@@ -177,16 +178,16 @@ func (s *fileScan) addPath(i *Inode, parent ashlar.Inode, cookie uint64) error {
 	if err != nil {
 		return err
 	}
-	name := ashlar.FileName{Type: ashlar.NameFile, Path: ashlar.Name(at.path), Object: at.object}
+	name := report.FileName{Type: report.NameFile, Path: ashlar.Name(at.path), Object: at.object}
 	switch {
 	case at.path == "":
-		name.Type = ashlar.NameNone
+		name.Type = report.NameNone
 	case at.object != "":
 		r, _, err := s.op.buckets().loadRecord(i)
 		if err != nil {
 			return err
 		}
-		name.Type, name.Version = ashlar.NameObject, versionText(r.Version)
+		name.Type, name.Version = report.NameObject, versionText(r.Version)
 	}
 	s.found = append(s.found, FoundFile{name, i})
 	return nil
@@ -278,7 +279,7 @@ func (s *fileScan) bucketAt(root ashlar.Inode) (name string, err error) {
 }
 
 // addIndexed adds the name that an entry in an index of a bucket gives to a file.
-func (s *fileScan) addIndexed(k []byte, ino ashlar.Inode, name ashlar.FileName) (added bool, err error) {
+func (s *fileScan) addIndexed(k []byte, ino ashlar.Inode, name report.FileName) (added bool, err error) {
 	bucket, err := s.bucketAt(ashlar.Inode(key.Tail64(k, 0)))
 	if err != nil || bucket == "" {
 		return false, err
@@ -293,7 +294,7 @@ func (s *fileScan) visitUnmapped(k, v []byte) error {
 	if err := key.Decode(v, &ino); err != nil {
 		return err
 	}
-	_, err := s.addIndexed(k, ashlar.Inode(ino), ashlar.FileName{Type: ashlar.NameObject})
+	_, err := s.addIndexed(k, ashlar.Inode(ino), report.FileName{Type: report.NameObject})
 	return err
 }
 
@@ -302,7 +303,7 @@ func (s *fileScan) visitVersion(k, v []byte) error {
 	if err := key.Decode(v, &old); err != nil || old.Inode == 0 {
 		return err
 	}
-	_, err := s.addIndexed(k, old.Inode, ashlar.FileName{Type: ashlar.NameVersion, Version: old.ID.Text()})
+	_, err := s.addIndexed(k, old.Inode, report.FileName{Type: report.NameVersion, Version: old.ID.Text()})
 	return err
 }
 
@@ -320,7 +321,7 @@ func (s *fileScan) visitUpload(k, _ []byte) (err error) {
 		return err == nil
 	})
 	for added := false; err == nil && !added && len(files) > 0; files = files[1:] {
-		added, err = s.addIndexed(k, files[0], ashlar.FileName{Type: ashlar.NameUpload})
+		added, err = s.addIndexed(k, files[0], report.FileName{Type: report.NameUpload})
 	}
 	return err
 }
@@ -359,10 +360,10 @@ func (s *fileScan) visitImage(k, v []byte) error {
 	if image == nil {
 		return err // its files are listed without a name
 	}
-	_, err = s.add(image.Inode, ashlar.FileName{Type: ashlar.NameImage, Image: image.Name})
+	_, err = s.add(image.Inode, report.FileName{Type: report.NameImage, Image: image.Name})
 	for _, snap := range image.Snapshots {
 		if err == nil {
-			_, err = s.add(snap.Inode, ashlar.FileName{Type: ashlar.NameImage, Image: image.Name + "@" + snap.Name})
+			_, err = s.add(snap.Inode, report.FileName{Type: report.NameImage, Image: image.Name + "@" + snap.Name})
 		}
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // This file finds the files that use a layer, and their names.
@@ -68,9 +69,9 @@ func SearchOwners(tx key.Tx, layers []ashlar.LayerID, interrupted func() error) 
 }
 
 // FileNames returns one current name for each of some files.
-func FileNames(tx key.Tx, files []ashlar.Inode) (map[ashlar.Inode]ashlar.FileName, error) {
-	names := map[ashlar.Inode]ashlar.FileName{}
-	unnamed := func(ino ashlar.Inode) bool { return names[ino].Type == ashlar.NameNone && !IsTrashed(tx, ino) }
+func FileNames(tx key.Tx, files []ashlar.Inode) (map[ashlar.Inode]report.FileName, error) {
+	names := map[ashlar.Inode]report.FileName{}
+	unnamed := func(ino ashlar.Inode) bool { return names[ino].Type == report.NameNone && !IsTrashed(tx, ino) }
 	s := &fileScan{op: &op{tx: tx, name: "name files"}, dirs: map[ashlar.Inode]scannedDir{}}
 	s.match = func(i *Inode) bool { return unnamed(i.Attr.Inode) }
 	collect := func() {
@@ -80,7 +81,7 @@ func FileNames(tx key.Tx, files []ashlar.Inode) (map[ashlar.Inode]ashlar.FileNam
 		s.found = nil
 	}
 	for _, ino := range files {
-		names[ino] = ashlar.FileName{Type: ashlar.NameNone}
+		names[ino] = report.FileName{Type: report.NameNone}
 		if err := s.visitInode(key.Inode(ino), nil); err != nil {
 			return nil, err
 		}

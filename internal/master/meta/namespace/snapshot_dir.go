@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // The masters always list /.snapshots, because clients answer lookups from complete listings. A
@@ -60,7 +61,7 @@ func (o snapshotOp) makeSnapshotsDir(id ashlar.VolumeID, v *Volume) error {
 }
 
 // SnapdirOf returns the setting of a volume.
-func SnapdirOf(tx key.Tx, v *VolumeInfo) (ashlar.Snapdir, error) {
+func SnapdirOf(tx key.Tx, v *VolumeInfo) (report.Snapdir, error) {
 	root, err := loadInode(tx, v.Root)
 	if root == nil {
 		return "", err
@@ -68,9 +69,9 @@ func SnapdirOf(tx key.Tx, v *VolumeInfo) (ashlar.Snapdir, error) {
 	_, chosen := tx.Get(key.SnapdirVisible(v.ID))
 	_, exists := tx.Get(key.Dentry(v.Root, wire.SnapshotsDir))
 	if !hidesSnapshots(root) && (chosen || exists) {
-		return ashlar.SnapdirVisible, nil
+		return report.SnapdirVisible, nil
 	}
-	return ashlar.SnapdirHidden, nil
+	return report.SnapdirHidden, nil
 }
 
 // findSnapshotsDir returns the directory /.snapshots, or nil. A damaged record fails the operation in settle.

@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // This file has what scans of all files need to know about snapshots: after a restore of the
@@ -53,8 +54,8 @@ func (o snapshotOp) snapshotPath(s *Snapshot) (string, error) {
 }
 
 // holderName returns the path of a holder's data in the oldest named snapshot that has it.
-func (o snapshotOp) holderName(holder *Inode) (ashlar.FileName, error) {
-	none := ashlar.FileName{Type: ashlar.NameNone}
+func (o snapshotOp) holderName(holder *Inode) (report.FileName, error) {
+	none := report.FileName{Type: report.NameNone}
 	with, ino, err := o.snapshotsWithData(holder)
 	n := slices.IndexFunc(with, func(s *Snapshot) bool { return s.Name != "" })
 	if n < 0 {
@@ -83,7 +84,7 @@ func (o snapshotOp) holderName(holder *Inode) (ashlar.FileName, error) {
 	for _, name := range slices.Backward(names) {
 		path = joinShort(path, name)
 	}
-	return ashlar.FileName{Type: ashlar.NameFile, Path: ashlar.Name(path)}, err
+	return report.FileName{Type: report.NameFile, Path: ashlar.Name(path)}, err
 }
 
 // KeepForSnapshots gives the snapshots that share the data of a live file a layer of their own. It

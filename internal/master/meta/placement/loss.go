@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // This file is the only exception to I-5: an administrator accepts that groups have lost their last
@@ -16,7 +17,7 @@ const acceptLoss = "accept the loss of"
 
 // LostGroups returns the groups whose in-sync replicas are all on the disks of a loss. For a restored
 // disk, it returns the unavailable groups that have an in-sync replica there.
-func (v *View) LostGroups(l *ashlar.Loss) ([]*Group, error) {
+func (v *View) LostGroups(l *report.Loss) ([]*Group, error) {
 	for _, d := range l.Disks {
 		if subject := fmt.Sprintf("disk %d", d); v.Disks[d] == nil {
 			return nil, fail(acceptLoss, ashlar.NotExist, subject, "known disks: "+v.diskNames())
@@ -50,7 +51,7 @@ func (v *View) LostGroups(l *ashlar.Loss) ([]*Group, error) {
 
 // noteOlderDisk records a recovery in the pools that will depend on a disk that is accepted without a plan.
 func (v *View) noteOlderDisk(tx Tx, id ashlar.DiskID) error {
-	groups, err := v.LostGroups(&ashlar.Loss{Disks: []ashlar.DiskID{id}, Restored: true})
+	groups, err := v.LostGroups(&report.Loss{Disks: []ashlar.DiskID{id}, Restored: true})
 	for i := 0; i < len(groups) && err == nil; i++ {
 		err = key.NoteRecovery(tx, groups[i].Pool)
 	}
@@ -59,12 +60,12 @@ func (v *View) noteOlderDisk(tx Tx, id ashlar.DiskID) error {
 
 // CheckLoss fails unless the plan of a loss describes the groups as they are now. A disk that has
 // returned, even briefly, has raised the epochs of its groups.
-func (v *View) CheckLoss(l *ashlar.Loss) error {
+func (v *View) CheckLoss(l *report.Loss) error {
 	lost, err := v.LostGroups(l)
 	if err != nil {
 		return err
 	}
-	same := func(g *Group, planned ashlar.LostGroup) bool {
+	same := func(g *Group, planned report.LostGroup) bool {
 		older := planned.Older
 		return g.ID == planned.ID && g.Epoch == planned.Epoch &&
 			(older == 0 && !l.Restored || g.Index(older) >= 0 && slices.Contains(l.Disks, older) == l.Restored)
@@ -78,7 +79,7 @@ func (v *View) CheckLoss(l *ashlar.Loss) error {
 // DropOldestReplicas leaves only one surviving replica in each group that continues, and notes the
 // others in l. They may have writes that the chosen replica lacks, which a catch-up would never undo.
 // Their disks must have recorded them as replaced before AcceptLoss lets the group take on new members.
-func (v *View) DropOldestReplicas(tx Tx, now int64, l *ashlar.Loss) {
+func (v *View) DropOldestReplicas(tx Tx, now int64, l *report.Loss) {
 	for i := range l.Groups {
 		planned := &l.Groups[i]
 		if l.Restored || planned.Older == 0 {
@@ -99,7 +100,7 @@ func (v *View) DropOldestReplicas(tx Tx, now int64, l *ashlar.Loss) {
 
 // AcceptLoss carries out a plan that has passed CheckLoss. It removes the lost disks, so that the
 // masters refuse them if they return. The caller discards the writes if it fails.
-func (v *View) AcceptLoss(tx Tx, now int64, l *ashlar.Loss) error {
+func (v *View) AcceptLoss(tx Tx, now int64, l *report.Loss) error {
 	for _, planned := range l.Groups {
 		if planned.Older != 0 { // a group that is given up returns errors, and never other data
 			if err := key.NoteRecovery(tx, v.Group(planned.ID).Pool); err != nil {

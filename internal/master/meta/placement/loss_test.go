@@ -7,15 +7,16 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 // planLoss plans the loss of disks. Every group continues with the replica on older, unless that is 0.
-func (r *rig) planLoss(older ashlar.DiskID, disks ...ashlar.DiskID) *ashlar.Loss {
-	l := &ashlar.Loss{Disks: disks}
+func (r *rig) planLoss(older ashlar.DiskID, disks ...ashlar.DiskID) *report.Loss {
+	l := &report.Loss{Disks: disks}
 	groups, err := r.view().LostGroups(l)
 	r.ok(err)
 	for _, g := range groups {
-		l.Groups = append(l.Groups, ashlar.LostGroup{ID: g.ID, Epoch: g.Epoch, Older: older})
+		l.Groups = append(l.Groups, report.LostGroup{ID: g.ID, Epoch: g.Epoch, Older: older})
 	}
 	return l
 }
@@ -58,7 +59,7 @@ func TestOnlyOneOlderReplicaStaysInItsGroup(t *testing.T) {
 	}
 	r.stop(3)
 	r.start(1)
-	if _, err := r.view().LostGroups(&ashlar.Loss{Disks: []ashlar.DiskID{3}}); !errors.Is(err, ashlar.Busy) {
+	if _, err := r.view().LostGroups(&report.Loss{Disks: []ashlar.DiskID{3}}); !errors.Is(err, ashlar.Busy) {
 		t.Fatalf("disk 2 has older replicas and is away: %v", err)
 	}
 	r.start(2)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 var promiseSeeds = flag.Uint64("promise-seeds", 1000, "how many random histories test the promise of the state ok")
@@ -245,9 +246,9 @@ func (h *hardware) headline() string {
 	}) {
 		return ""
 	}
-	st := ashlar.Status{
-		Health: StateOK, Masters: make([]ashlar.MasterStatus, h.masters),
-		Pools: []ashlar.PoolStatus{{Name: DefaultPool, Replicas: int(v.Pools[0].Replicas), Groups: len(v.Groups)}},
+	st := report.Status{
+		Health: StateOK, Masters: make([]report.MasterStatus, h.masters),
+		Pools: []report.PoolStatus{{Name: DefaultPool, Replicas: int(v.Pools[0].Replicas), Groups: len(v.Groups)}},
 	}
 	return st.Headline()
 }

@@ -17,7 +17,7 @@ const restoredDisksMax = 1 << 16
 type Restore struct {
 	Term   uint64      // positions of lower terms are from before it
 	Disks  []wire.UUID // that took part in it, or have registered since
-	Report []byte      // an ashlar.MetadataRestore as JSON
+	Report []byte      // an report.MetadataRestore as JSON
 }
 
 func (r *Restore) Fields(c *wire.Codec) {

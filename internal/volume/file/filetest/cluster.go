@@ -140,7 +140,7 @@ func (c *Cluster) Downgrade() {
 
 // Holder gives leases back. file.FS is one.
 type Holder interface {
-	Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease
+	Recall(ino ashlar.Inode, keep wire.LeaseMode) wire.HeldLease
 	Returned(inos []ashlar.Inode)
 	Moving(d wire.Moving)
 }

@@ -210,7 +210,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 	}
 	r, err := c.evaluatePastLapsed(env, o)
 	for n := meta.AsNeedCut(err); n != nil; n = meta.AsNeedCut(err) {
-		if inos, _ := leasing.AsksOf(o.Body); c.leases.Blocked(o.Session, inos, ashlar.LeaseNone) {
+		if inos, _ := leasing.AsksOf(o.Body); c.leases.Blocked(o.Session, inos, wire.LeaseNone) {
 			return nil, &leasing.Recall{Inodes: inos} // here nothing can wait once the cut has begun
 		}
 		if err := c.cut(n, env, o); err != nil {

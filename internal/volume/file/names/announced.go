@@ -18,7 +18,7 @@ func (t *Tree) Announced(ino ashlar.Inode) bool {
 // learnAnnounced takes in the answer to an operation that may have raised a file's version under
 // the present lease.
 func (l *leases) learnAnnounced(asked uint64, m wire.Message, e *wire.Entry) {
-	leased, raised := e.Lease == ashlar.LeaseExclusive, false
+	leased, raised := e.Lease == wire.LeaseExclusive, false
 	switch m := m.(type) {
 	case *wire.Commit: // the answer shows no lease while that is being recalled
 		raised = true
@@ -35,7 +35,7 @@ func (l *leases) learnAnnounced(asked uint64, m wire.Message, e *wire.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ino := e.Attr.Inode
-	if x := l.m[ino]; x != nil && x.mode == ashlar.LeaseExclusive && !l.voids.outdated(ino, asked) {
+	if x := l.m[ino]; x != nil && x.mode == wire.LeaseExclusive && !l.voids.outdated(ino, asked) {
 		x.announced = true
 	}
 }

@@ -109,7 +109,7 @@ func (l *leases) moved(ino ashlar.Inode) {
 // learnt of a later one stays. mu must be held.
 func (l *leases) name(dir ashlar.Inode, s string, ino ashlar.Inode, version uint64) {
 	x := l.m[dir] // also during a recall, because a downgrade keeps the names
-	if x == nil || x.mode == ashlar.LeaseNone || version == 0 {
+	if x == nil || x.mode == wire.LeaseNone || version == 0 {
 		return
 	}
 	old, ok := x.names[s]

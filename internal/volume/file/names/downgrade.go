@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // A volume snapshot must recall every exclusive lease in the volume, and a client has one for each
@@ -33,7 +34,7 @@ func (t *Tree) downgrade() {
 	}
 	// Batches let an application change the files that still wait for their turn.
 	for batch := range slices.Chunk(t.unchanged(), evictBatch) {
-		t.lower(t.stillUnchanged(batch), ashlar.LeaseShared)
+		t.lower(t.stillUnchanged(batch), wire.LeaseShared)
 	}
 }
 
@@ -44,12 +45,12 @@ func (t *Tree) unchanged() (inos []ashlar.Inode) {
 	defer l.mu.Unlock()
 	exclusive := 0
 	for ino, x := range l.m {
-		if x.mode == ashlar.LeaseExclusive {
+		if x.mode == wire.LeaseExclusive {
 			if exclusive++; x.unchanged {
 				inos = append(inos, ino)
 			}
 		}
-		x.unchanged = x.mode == ashlar.LeaseExclusive
+		x.unchanged = x.mode == wire.LeaseExclusive
 	}
 	if l.downgrading = false; exclusive <= downgradeAbove {
 		return nil
@@ -67,6 +68,6 @@ func (t *Tree) stillUnchanged(inos []ashlar.Inode) []ashlar.Inode {
 	defer l.mu.Unlock()
 	return slices.DeleteFunc(inos, func(ino ashlar.Inode) bool {
 		x := l.m[ino]
-		return x == nil || !x.unchanged || x.mode != ashlar.LeaseExclusive || x.giving != nil || t.files.IsOpen(ino)
+		return x == nil || !x.unchanged || x.mode != wire.LeaseExclusive || x.giving != nil || t.files.IsOpen(ino)
 	})
 }

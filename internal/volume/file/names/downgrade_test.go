@@ -15,26 +15,26 @@ func TestExclusiveLeasesOfUnchangedFilesAreDowngraded(t *testing.T) {
 		name  string
 		files ashlar.Inode
 		open  bool
-		want  ashlar.LeaseMode
+		want  wire.LeaseMode
 	}{
-		{"many closed files", 2*evictBatch + 1, false, ashlar.LeaseShared},
-		{"few closed files", downgradeAbove, false, ashlar.LeaseExclusive},
-		{"open files", 2 * downgradeAbove, true, ashlar.LeaseExclusive},
+		{"many closed files", 2*evictBatch + 1, false, wire.LeaseShared},
+		{"few closed files", downgradeAbove, false, wire.LeaseExclusive},
+		{"open files", 2 * downgradeAbove, true, wire.LeaseExclusive},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			tree := treeOf(t, Options{Meta: &namestest.Leader{}, Files: &namestest.Files{Open: c.open}, Lease: func() time.Duration { return time.Hour }})
 			const written = ashlar.Inode(1)
 			for ino := written; ino <= c.files; ino++ {
 				a := namestest.File(ino, 1)
-				tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseExclusive)
+				tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseExclusive)
 			}
 			<-time.After(DowngradeEvery + time.Second)
-			if got := tree.Holds(c.files); got != ashlar.LeaseExclusive {
+			if got := tree.Holds(c.files); got != wire.LeaseExclusive {
 				t.Fatalf("%s: the first scan left a new lease %v", c.name, got)
 			}
-			tree.EndUse(tree.UseNow(written, ashlar.LeaseExclusive))
+			tree.EndUse(tree.UseNow(written, wire.LeaseExclusive))
 			<-time.After(DowngradeEvery)
-			if got := tree.Holds(written); got != ashlar.LeaseExclusive {
+			if got := tree.Holds(written); got != wire.LeaseExclusive {
 				t.Errorf("%s: the lease on a file that was just written is %v", c.name, got)
 			}
 			for ino := written + 1; ino <= c.files; ino++ {

@@ -149,7 +149,7 @@ func (l *leases) next(x *Lease) (begun []*follower) {
 // leases.mu must be held.
 func (x *Lease) follows() bool {
 	a := &x.attr
-	return x.begun == 0 && !x.tried && x.mode != ashlar.LeaseNone && x.giving == nil && x.known && !x.going &&
+	return x.begun == 0 && !x.tried && x.mode != wire.LeaseNone && x.giving == nil && x.known && !x.going &&
 		a.Type == ashlar.TypeFile && a.Nlink > 0 && a.Size > 0 && a.Size <= FollowSize && len(x.object.Layout.Segments) > 0
 }
 

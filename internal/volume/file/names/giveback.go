@@ -47,7 +47,7 @@ const (
 // leader is to be told; Returned must be called when it was. Nothing is learnt
 // of a lease in between, one that is not known here included: the answer that
 // gives it may be on its way.
-func (t *Tree) Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease {
+func (t *Tree) Recall(ino ashlar.Inode, keep wire.LeaseMode) wire.HeldLease {
 	l := &t.leases
 	for waited := false; ; {
 		l.mu.Lock()
@@ -79,7 +79,7 @@ func (t *Tree) Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease {
 		x.giving = g
 		l.mu.Unlock()
 		t.shed(x, g)
-		if keep == ashlar.LeaseNone {
+		if keep == wire.LeaseNone {
 			t.files.ReturnLocks(ino)
 		}
 		return t.open1(wire.HeldLease{Inode: ino, Mode: keep})
@@ -89,7 +89,7 @@ func (t *Tree) Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease {
 // open1 notes in a returned lease that the file is open here, which the leader
 // knows from then on.
 func (t *Tree) open1(h wire.HeldLease) wire.HeldLease {
-	if f := t.onReturn.Load(); f != nil && h.Mode == ashlar.LeaseNone {
+	if f := t.onReturn.Load(); f != nil && h.Mode == wire.LeaseNone {
 		(*f)(h.Inode)
 	}
 	h.Open = t.files.Registers(h.Inode)
@@ -118,12 +118,12 @@ func (t *Tree) shed(x *Lease, g *giving) {
 		// for that: only a round without any is the last.
 		begun, mode, calm := x.begun, x.mode, x.using == 0
 		l.mu.Unlock()
-		wrote := mode == ashlar.LeaseExclusive // otherwise there is nothing to write, and whoever holds the file's locks may wait for us
-		_, _ = t.Settle(t.work.Base, x.ino)    // which may rely on what others are about to change
+		wrote := mode == wire.LeaseExclusive // otherwise there is nothing to write, and whoever holds the file's locks may wait for us
+		_, _ = t.Settle(t.work.Base, x.ino)  // which may rely on what others are about to change
 		if wrote {
 			t.files.WriteOut(x.ino)
 		}
-		if g.keep == ashlar.LeaseNone && mode != ashlar.LeaseNone || wrote && t.files.IsMapped(x.ino) {
+		if g.keep == wire.LeaseNone && mode != wire.LeaseNone || wrote && t.files.IsMapped(x.ino) {
 			for !t.Drop(x.ino) && t.work.Base.Err() == nil && l.gives(x, g) { // the lease stays until it is dropped
 			}
 		}
@@ -141,12 +141,12 @@ func (t *Tree) shed(x *Lease, g *giving) {
 		}
 		if calm && x.begun == begun && !dirty || t.work.Base.Err() != nil {
 			x.mode, x.announced, x.unshared, g.done = min(x.mode, g.keep), false, false, true
-			if x.mode == ashlar.LeaseNone {
+			if x.mode == wire.LeaseNone {
 				x.forget(l.asks)
 				l.clearNames(x)
 			}
 			l.mu.Unlock()
-			if g.keep == ashlar.LeaseNone {
+			if g.keep == wire.LeaseNone {
 				t.files.Left(x.ino)
 			}
 			return
@@ -161,7 +161,7 @@ func (t *Tree) KeepExclusive(ino ashlar.Inode, write Span, d time.Duration) {
 	l := &t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if x := l.m[ino]; x != nil && x.mode == ashlar.LeaseExclusive {
+	if x := l.m[ino]; x != nil && x.mode == wire.LeaseExclusive {
 		if t.keptFor(x) == 0 {
 			x.lateWrites = map[Span]clock.Time{}
 		}
@@ -247,7 +247,7 @@ func (t *Tree) Returned(inos []ashlar.Inode) {
 			x.giving = nil
 			close(g.over)
 		}
-		if x.mode == ashlar.LeaseNone && x.giving == nil {
+		if x.mode == wire.LeaseNone && x.giving == nil {
 			l.remove(x)
 		}
 	}
@@ -283,10 +283,10 @@ func (l *leases) remove(x *Lease) {
 
 // GiveBack returns leases that nobody asked for, each as soon as it is ready:
 // whoever uses one that is not may be waiting for another of them.
-func (t *Tree) GiveBack(inos []ashlar.Inode) { t.lower(inos, ashlar.LeaseNone) }
+func (t *Tree) GiveBack(inos []ashlar.Inode) { t.lower(inos, wire.LeaseNone) }
 
 // lower is GiveBack, but keeps the leases in the mode keep.
-func (t *Tree) lower(inos []ashlar.Inode, keep ashlar.LeaseMode) {
+func (t *Tree) lower(inos []ashlar.Inode, keep wire.LeaseMode) {
 	if len(inos) == 0 {
 		return
 	}
@@ -299,7 +299,7 @@ func (t *Tree) lower(inos []ashlar.Inode, keep ashlar.LeaseMode) {
 		for _, ino := range inos {
 			g.Go(func() error {
 				h := t.Recall(ino, keep)
-				if keep != ashlar.LeaseNone { // the leader may take this return for the answer to a recall of the locks
+				if keep != wire.LeaseNone { // the leader may take this return for the answer to a recall of the locks
 					t.files.ReturnLocks(ino)
 				}
 				ready <- h
@@ -364,7 +364,7 @@ func (t *Tree) evict() {
 			x.used = false
 			continue
 		}
-		if (!t.files.IsOpen(ino) || full && x.using == 0) && x.giving == nil && x.mode != ashlar.LeaseNone && t.keptFor(x) == 0 {
+		if (!t.files.IsOpen(ino) || full && x.using == 0) && x.giving == nil && x.mode != wire.LeaseNone && t.keptFor(x) == 0 {
 			inos = append(inos, ino)
 		}
 	}
@@ -407,7 +407,7 @@ func (l *leases) lose(x *Lease, end chan struct{}) {
 	if g := x.giving; g != nil {
 		close(g.over)
 	}
-	x.mode, x.announced, x.unshared, x.giving = ashlar.LeaseNone, false, false, nil
+	x.mode, x.announced, x.unshared, x.giving = wire.LeaseNone, false, false, nil
 	x.keepUntil = 0
 	if x.suspended == nil {
 		x.giving = &giving{over: make(chan struct{}), lost: end}

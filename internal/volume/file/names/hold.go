@@ -50,7 +50,7 @@ func (h *Hold) use(dir ashlar.Inode) {
 		return
 	}
 	x := l.m[dir]
-	if x == nil || x.mode == ashlar.LeaseNone || x.giving != nil {
+	if x == nil || x.mode == wire.LeaseNone || x.giving != nil {
 		x = nil
 	} else {
 		x.begin()

@@ -61,7 +61,7 @@ type leases struct {
 // Lease is a lease and what is known under it. leases.mu guards it.
 type Lease struct {
 	ino  ashlar.Inode
-	mode ashlar.LeaseMode
+	mode wire.LeaseMode
 	used bool // since eviction looked last
 	record
 	dir
@@ -116,7 +116,7 @@ type record struct {
 
 // giving is a lease being given back.
 type giving struct {
-	keep ashlar.LeaseMode
+	keep wire.LeaseMode
 	gate bool          // uses wait until it is over
 	done bool          // the mode is at most keep, the leader may not know
 	over chan struct{} // closed when it does, or does not care
@@ -152,7 +152,7 @@ func (l *leases) ask() uint64 {
 // held.
 func (l *leases) firm(ino ashlar.Inode) *Lease {
 	x := l.m[ino]
-	if x == nil || x.mode == ashlar.LeaseNone || x.giving != nil && !x.giving.done {
+	if x == nil || x.mode == wire.LeaseNone || x.giving != nil && !x.giving.done {
 		return nil
 	}
 	return x
@@ -217,7 +217,7 @@ func (t *Tree) DoCommits(ctx context.Context, in ashlar.SessionID, m *wire.Commi
 	}
 	for k := range r.Attrs {
 		o := done(k, &r.Attrs[k])
-		t.learnAfter(asked, true, &r.Attrs[k], &o, ashlar.LeaseNone)
+		t.learnAfter(asked, true, &r.Attrs[k], &o, wire.LeaseNone)
 	}
 }
 
@@ -333,26 +333,26 @@ func (t *Tree) ahead(e *wire.Entry) {
 }
 
 // learn takes in the attributes of an inode and a lease that came with them.
-func (t *Tree) learn(asked uint64, a *ashlar.Attr, o *wire.Object, mode ashlar.LeaseMode) {
+func (t *Tree) learn(asked uint64, a *ashlar.Attr, o *wire.Object, mode wire.LeaseMode) {
 	t.learnAfter(asked, false, a, o, mode)
 }
 
 // learnAfter is learn for an operation that may have changed the inode. If the cache does not keep
 // the new attributes, it must not accept older ones from a reply that is still on its way.
-func (t *Tree) learnAfter(asked uint64, changed bool, a *ashlar.Attr, o *wire.Object, mode ashlar.LeaseMode) {
+func (t *Tree) learnAfter(asked uint64, changed bool, a *ashlar.Attr, o *wire.Object, mode wire.LeaseMode) {
 	l := &t.leases
 	l.mu.Lock()
 	x := l.m[a.Inode]
-	if mode != ashlar.LeaseNone && !l.voids.outdated(a.Inode, asked) {
+	if mode != wire.LeaseNone && !l.voids.outdated(a.Inode, asked) {
 		if x == nil {
 			x = &Lease{ino: a.Inode, record: record{unknown: l.overtaken.last(a.Inode)}}
 			l.m[a.Inode] = x
 		}
 		if x.giving == nil && x.suspended == nil && mode > x.mode {
-			if x.mode == ashlar.LeaseNone {
+			if x.mode == wire.LeaseNone {
 				x.floor = max(x.floor, a.Version) // what was before is of no use
 			}
-			if x.mode = mode; mode == ashlar.LeaseExclusive {
+			if x.mode = mode; mode == wire.LeaseExclusive {
 				t.scheduleDowngrade()
 			}
 			if x.first == nil && len(l.waiting[a.Inode]) > 0 {
@@ -468,14 +468,14 @@ func (v View) attr(ino ashlar.Inode) (a ashlar.Attr, o wire.Object, ok bool) {
 }
 
 // Holds returns the mode of the lease on an inode.
-func (t *Tree) Holds(ino ashlar.Inode) ashlar.LeaseMode {
+func (t *Tree) Holds(ino ashlar.Inode) wire.LeaseMode {
 	l := &t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if x := l.m[ino]; x != nil {
 		return x.mode
 	}
-	return ashlar.LeaseNone
+	return wire.LeaseNone
 }
 
 // Leases returns the leases held, for the session's hello to a new leader: no
@@ -487,7 +487,7 @@ func (t *Tree) Leases() []wire.HeldLease {
 	l.voids.addAll(l.asks)
 	out := make([]wire.HeldLease, 0, len(l.m))
 	for ino, x := range l.m {
-		if x.mode != ashlar.LeaseNone {
+		if x.mode != wire.LeaseNone {
 			out = append(out, wire.HeldLease{Inode: ino, Mode: x.mode})
 		}
 	}

@@ -38,39 +38,39 @@ func TestALateAnswerGivesNoLease(t *testing.T) {
 	l := &tree.leases
 	a, o := namestest.File(7, 1), &wire.Object{}
 	early := l.ask()
-	tree.learn(l.ask(), &a, o, ashlar.LeaseShared)
-	if tree.Holds(7) != ashlar.LeaseShared {
+	tree.learn(l.ask(), &a, o, wire.LeaseShared)
+	if tree.Holds(7) != wire.LeaseShared {
 		t.Fatal("an answer gives no lease")
 	}
-	if got := tree.Recall(7, ashlar.LeaseNone); got.Mode != ashlar.LeaseNone {
+	if got := tree.Recall(7, wire.LeaseNone); got.Mode != wire.LeaseNone {
 		t.Fatalf("kept %v", got.Mode)
 	}
 	meanwhile := l.ask()
-	tree.learn(meanwhile, &a, o, ashlar.LeaseShared)
+	tree.learn(meanwhile, &a, o, wire.LeaseShared)
 	if _, ok := tree.Known(7); ok {
 		t.Error("answered under a lease that is on its way back")
 	}
 	tree.Returned([]ashlar.Inode{7})
 	for _, asked := range []uint64{early, meanwhile} {
-		if tree.learn(asked, &a, o, ashlar.LeaseExclusive); tree.Holds(7) != ashlar.LeaseNone {
+		if tree.learn(asked, &a, o, wire.LeaseExclusive); tree.Holds(7) != wire.LeaseNone {
 			t.Fatal("a late answer gave a lease")
 		}
 	}
 	// One that is not known here may be on its way in an answer.
 	asked := l.ask()
-	tree.Recall(9, ashlar.LeaseNone)
+	tree.Recall(9, wire.LeaseNone)
 	tree.Returned([]ashlar.Inode{9})
 	b := namestest.File(9, 1)
-	if tree.learn(asked, &b, o, ashlar.LeaseShared); tree.Holds(9) != ashlar.LeaseNone {
+	if tree.learn(asked, &b, o, wire.LeaseShared); tree.Holds(9) != wire.LeaseNone {
 		t.Fatal("a lease was learnt of after it was recalled")
 	}
 	// A hello names what is held; nothing that was asked before adds to it.
 	asked = l.ask()
-	tree.learn(l.ask(), &a, o, ashlar.LeaseShared)
-	if got := tree.Leases(); len(got) != 1 || got[0] != (wire.HeldLease{Inode: 7, Mode: ashlar.LeaseShared}) {
+	tree.learn(l.ask(), &a, o, wire.LeaseShared)
+	if got := tree.Leases(); len(got) != 1 || got[0] != (wire.HeldLease{Inode: 7, Mode: wire.LeaseShared}) {
 		t.Fatalf("hello: %v", got)
 	}
-	if tree.learn(asked, &b, o, ashlar.LeaseShared); tree.Holds(9) != ashlar.LeaseNone {
+	if tree.learn(asked, &b, o, wire.LeaseShared); tree.Holds(9) != wire.LeaseNone {
 		t.Fatal("a lease was learnt of after the hello")
 	}
 	if len(l.m) != 1 {
@@ -83,7 +83,7 @@ func TestALateAnswerGivesNoLease(t *testing.T) {
 func TestNothingIsKnownAfterANameMayHaveBeenReplaced(t *testing.T) {
 	tree := newTree(t, &namestest.Leader{}, namestest.Hour(), nil)
 	a := namestest.File(7, 1)
-	tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+	tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	if _, ok := tree.Known(7); !ok {
 		t.Fatal("an answer is not remembered")
 	}
@@ -112,7 +112,7 @@ func TestThePageOfAWaitingWriterIsDroppedIfItCanBe(t *testing.T) {
 	var writers sync.WaitGroup
 	for _, s := range []Span{{4096, 4100}, {8192, 8200}} {
 		writers.Go(func() {
-			end, err := tree.Use(t.Context(), 7, Demand{Mode: ashlar.LeaseExclusive, Span: s, Paged: true})
+			end, err := tree.Use(t.Context(), 7, Demand{Mode: wire.LeaseExclusive, Span: s, Paged: true})
 			if err == nil {
 				end()
 			}
@@ -139,7 +139,7 @@ func TestASessionIsLostWhileCachesAreDroppedForTheLast(t *testing.T) {
 		}
 	})
 	a := namestest.File(7, 1)
-	tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+	tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	tree.LoseLeases()
 	namestest.Until(t, "it is being dropped", func() bool { return drops.Load() == 1 })
 	tree.LoseLeases()
@@ -149,7 +149,7 @@ func TestASessionIsLostWhileCachesAreDroppedForTheLast(t *testing.T) {
 		defer tree.leases.mu.Unlock()
 		return len(tree.leases.m) == 0
 	})
-	tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+	tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	if _, ok := tree.Known(7); !ok {
 		t.Error("nothing is known under the third session")
 	}
@@ -169,7 +169,7 @@ func TestCachesAreDroppedBeforeTheSessionsLeaseIsOver(t *testing.T) {
 		}
 	})
 	a := namestest.File(7, 1)
-	tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+	tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	if _, ok := tree.Known(7); !ok || drops.Load() > 0 {
 		t.Fatal("not known under a lease")
 	}
@@ -193,7 +193,7 @@ func TestCachesAreDroppedBeforeTheSessionsLeaseIsOver(t *testing.T) {
 	if _, ok := tree.Known(7); ok {
 		t.Error("answered after the session was lost")
 	}
-	namestest.Until(t, "it is dropped again", func() bool { return drops.Load() == 2 && tree.Holds(7) == ashlar.LeaseNone })
+	namestest.Until(t, "it is dropped again", func() bool { return drops.Load() == 2 && tree.Holds(7) == wire.LeaseNone })
 	if names.Load() < 2 {
 		t.Error("names are kept that the lost session knew")
 	}
@@ -210,10 +210,10 @@ func TestNothingIsReadBetweenDroppingAndTheEndOfTheSessionsLease(t *testing.T) {
 			drops.Add(1)
 		}
 	})
-	use := func(ctx context.Context, mode ashlar.LeaseMode, cached bool) (func(), error) {
+	use := func(ctx context.Context, mode wire.LeaseMode, cached bool) (func(), error) {
 		return tree.Use(ctx, 7, Demand{Mode: mode, Span: Span{0, 4096}, Paged: true, Cached: cached})
 	}
-	end, err := use(t.Context(), ashlar.LeaseExclusive, false)
+	end, err := use(t.Context(), wire.LeaseExclusive, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -222,7 +222,7 @@ func TestNothingIsReadBetweenDroppingAndTheEndOfTheSessionsLease(t *testing.T) {
 	namestest.Until(t, "it is dropped", func() bool { return drops.Load() > 0 })
 	ctx, cancel := context.WithTimeout(t.Context(), 4*LeasePause)
 	defer cancel()
-	if _, err := use(ctx, ashlar.LeaseShared, false); err == nil {
+	if _, err := use(ctx, wire.LeaseShared, false); err == nil {
 		t.Fatal("read after caches were dropped")
 	}
 	n := drops.Load()
@@ -230,13 +230,13 @@ func TestNothingIsReadBetweenDroppingAndTheEndOfTheSessionsLease(t *testing.T) {
 	end()
 	n = drops.Load()
 	namestest.Until(t, "and when it is read", func() bool { return drops.Load() > n })
-	back, err := use(t.Context(), ashlar.LeaseExclusive, true)
+	back, err := use(t.Context(), wire.LeaseExclusive, true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	back()
 	left.Store(int64(time.Hour))
-	if end, err = use(t.Context(), ashlar.LeaseShared, false); err != nil {
+	if end, err = use(t.Context(), wire.LeaseShared, false); err != nil {
 		t.Fatal(err)
 	}
 	end()
@@ -249,12 +249,12 @@ func TestALeaseIsReturnedBeforeOthersOfItsBatchAreReady(t *testing.T) {
 	use := func(ino ashlar.Inode) (func(), error) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		return tree.Use(ctx, ino, Demand{Mode: ashlar.LeaseShared, Span: Span{0, 4096}})
+		return tree.Use(ctx, ino, Demand{Mode: wire.LeaseShared, Span: Span{0, 4096}})
 	}
 	both := []ashlar.Inode{9, 7}
 	for _, ino := range both {
 		a := namestest.File(ino, 1)
-		tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+		tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	}
 	first, err := use(7)
 	if err != nil {
@@ -308,7 +308,7 @@ func TestAPageThatCanNotBeDroppedHoldsFewThreads(t *testing.T) {
 		readers.Add(1)
 		go func() {
 			defer readers.Done()
-			end, err := tree.Use(t.Context(), 7, Demand{Mode: ashlar.LeaseShared, Span: Span{k << 13, k<<13 + 1}, Paged: true})
+			end, err := tree.Use(t.Context(), 7, Demand{Mode: wire.LeaseShared, Span: Span{k << 13, k<<13 + 1}, Paged: true})
 			if err == nil {
 				end()
 			}
@@ -351,7 +351,7 @@ func TestStuckPagesHoldUpNoOtherFilesWhenTheSessionsLeaseIsOver(t *testing.T) {
 	const files = 3 * DropsMax
 	for ino := range ashlar.Inode(files) {
 		a := namestest.File(ino+1, 1)
-		tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+		tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	}
 	left.Store(int64(leaseMargin / 2))
 	tree.work.Go(tree.watchLease)
@@ -368,7 +368,7 @@ func TestUnusedLeasesAreReturnedFromALowerLimit(t *testing.T) {
 	tree.LimitLeases(limit)
 	for ino := ashlar.Inode(1); ino <= limit+2*evictBatch; ino++ {
 		a := namestest.File(ino, 1)
-		tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+		tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	}
 	namestest.Until(t, "some are returned", func() bool { return len(tree.Leases()) < limit+2*evictBatch })
 }
@@ -381,7 +381,7 @@ func TestLeasesOfOpenFilesAreGivenBackWhenThereAreTooMany(t *testing.T) {
 	const files = LeasesMax + evictBatch + 10
 	for ino := ashlar.Inode(1); ino <= files; ino++ {
 		a := namestest.File(ino, 1)
-		tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+		tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	}
 	namestest.Until(t, "some are given back", func() bool {
 		tree.leases.mu.Lock()
@@ -397,7 +397,7 @@ func TestLeasesOfOpenFilesAreGivenBackWhenThereAreTooMany(t *testing.T) {
 	defer open.Unlock()
 	n := 0
 	for ino := ashlar.Inode(1); ino <= files; ino++ {
-		if tree.Holds(ino) == ashlar.LeaseNone && !open.Registered[ino] {
+		if tree.Holds(ino) == wire.LeaseNone && !open.Registered[ino] {
 			n++
 		}
 	}
@@ -416,11 +416,11 @@ func TestALeaseIsNotGivenBackBeforeCachesAreDropped(t *testing.T) {
 		Drop: func(ashlar.Inode, uint64, uint64) { <-dropped },
 	})
 	a := namestest.File(7, 1)
-	tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+	tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	given := make(chan struct{})
 	go func() {
 		defer close(given)
-		tree.Recall(7, ashlar.LeaseNone)
+		tree.Recall(7, wire.LeaseNone)
 	}()
 	namestest.Until(t, "the kernel takes long", func() bool { return background.IsClosed(given) || warned.n.Load() >= 3 })
 	if background.IsClosed(given) {
@@ -440,11 +440,11 @@ func TestAFileIsNotUsedInTheNextSessionBeforeCachesAreDropped(t *testing.T) {
 		Drop: func(ashlar.Inode, uint64, uint64) { <-dropped },
 	})
 	a := namestest.File(7, 1)
-	tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+	tree.learn(tree.leases.ask(), &a, &wire.Object{}, wire.LeaseShared)
 	tree.LoseLeases()
 	used := make(chan error, 1)
 	go func() {
-		end, err := tree.Use(t.Context(), 7, Demand{Mode: ashlar.LeaseShared})
+		end, err := tree.Use(t.Context(), 7, Demand{Mode: wire.LeaseShared})
 		if err == nil {
 			end()
 		}
@@ -493,10 +493,10 @@ func TestARecallLooksAgainAfterAUseThatWasUnderWay(t *testing.T) {
 		}
 	})
 	var err error
-	if end, err = tree.Use(t.Context(), 7, Demand{Mode: ashlar.LeaseExclusive, Span: Span{0, 4096}}); err != nil {
+	if end, err = tree.Use(t.Context(), 7, Demand{Mode: wire.LeaseExclusive, Span: Span{0, 4096}}); err != nil {
 		t.Fatal(err)
 	}
-	tree.Recall(7, ashlar.LeaseNone)
+	tree.Recall(7, wire.LeaseNone)
 	if n := drops.Load(); n != 2 {
 		t.Errorf("pages were dropped %d times, want once during the use and once after it", n)
 	}
@@ -522,7 +522,7 @@ func TestANameThatIsBeingTakenAwayIsNotAnsweredFromHere(t *testing.T) {
 		tree := newTree(t, g, namestest.Hour(), nil)
 		d := namestest.File(7, 1)
 		d.Type = ashlar.TypeDir
-		tree.learn(tree.leases.ask(), &d, nil, ashlar.LeaseShared)
+		tree.learn(tree.leases.ask(), &d, nil, wire.LeaseShared)
 		tree.leases.mu.Lock()
 		tree.leases.name(7, "f", 9, 1)
 		tree.leases.mu.Unlock()

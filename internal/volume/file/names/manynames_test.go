@@ -17,7 +17,7 @@ func dirAttr(ino ashlar.Inode, version uint64) ashlar.Attr {
 func feed(tree *Tree, dir ashlar.Inode, n int) {
 	for at := 0; at < n; {
 		m := &wire.Readdir{Inode: dir, Cookie: uint64(at), Limit: 1024}
-		r := &wire.ReaddirReply{Dir: wire.Leased{Attr: dirAttr(dir, 5), Lease: ashlar.LeaseShared}, Parent: 1}
+		r := &wire.ReaddirReply{Dir: wire.Leased{Attr: dirAttr(dir, 5), Lease: wire.LeaseShared}, Parent: 1}
 		for k := 0; k < 1024 && at < n; k++ {
 			at++
 			r.Entries = append(r.Entries, wire.DirEntry{
@@ -100,7 +100,7 @@ func TestADirectoryIsNotKnownAfterAChangeOfUnknownOutcome(t *testing.T) {
 	}
 	tree.doubt(&wire.Remove{Parent: 7, Name: "f1"})
 	a := dirAttr(7, 5)
-	tree.learn(tree.leases.ask(), &a, nil, ashlar.LeaseShared)
+	tree.learn(tree.leases.ask(), &a, nil, wire.LeaseShared)
 	if knownRight(t, tree, 7, 10) {
 		t.Error("known although a removal may have happened")
 	}

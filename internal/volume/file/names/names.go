@@ -169,7 +169,7 @@ func (t *Tree) unlease(ino ashlar.Inode) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if x := l.m[ino]; x != nil && x.giving == nil {
-		x.mode = ashlar.LeaseNone
+		x.mode = wire.LeaseNone
 		l.remove(x)
 	}
 }

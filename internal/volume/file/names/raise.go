@@ -19,7 +19,7 @@ func (t *Tree) raise(r *records) (missing func(), may bool) {
 	var want []ashlar.Inode
 	for k := range r.inodes {
 		x := r.inodes[k].x
-		if x == nil || x.mode == ashlar.LeaseExclusive {
+		if x == nil || x.mode == wire.LeaseExclusive {
 			continue
 		}
 		if !l.raisable(x, t.o.Clock) {
@@ -51,7 +51,7 @@ func (t *Tree) raise(r *records) (missing func(), may bool) {
 
 // raisable tells whether a lease can perhaps be made exclusive. mu must be held.
 func (l *leases) raisable(x *Lease, c clock.Clock) bool {
-	return x.mode == ashlar.LeaseShared && x.giving == nil && x.known && (x.contended == 0 || c.Now().Sub(x.contended) > ContendedFor)
+	return x.mode == wire.LeaseShared && x.giving == nil && x.known && (x.contended == 0 || c.Now().Sub(x.contended) > ContendedFor)
 }
 
 // raising returns what has leases made exclusive if nobody else has any. leases.mu must be
@@ -85,10 +85,10 @@ func (t *Tree) askRaise(ctx context.Context, asked uint64, want []ashlar.Inode) 
 	}
 	for _, ino := range r.Inodes {
 		x := l.m[ino]
-		if x == nil || x.giving != nil || x.mode != ashlar.LeaseShared || l.voids.outdated(ino, asked) {
+		if x == nil || x.giving != nil || x.mode != wire.LeaseShared || l.voids.outdated(ino, asked) {
 			continue
 		}
-		x.mode, x.contended = ashlar.LeaseExclusive, 0
+		x.mode, x.contended = wire.LeaseExclusive, 0
 		t.scheduleDowngrade()
 	}
 }

@@ -27,7 +27,7 @@ func (l *leases) suspend(ino ashlar.Inode) {
 // Reclaim gets a lease on a suspended file in the session in, if unchanged accepts the
 // file as the leader has it. The leader recalls the leases of other clients before it answers, so
 // no change of theirs can come between the check and the lease.
-func (t *Tree) Reclaim(ctx context.Context, in ashlar.SessionID, ino ashlar.Inode, mode ashlar.LeaseMode, unchanged func(*wire.Entry) (bool, error)) (bool, error) {
+func (t *Tree) Reclaim(ctx context.Context, in ashlar.SessionID, ino ashlar.Inode, mode wire.LeaseMode, unchanged func(*wire.Entry) (bool, error)) (bool, error) {
 	for pause := background.NewBackoff(); ; {
 		asked := t.leases.ask()
 		var e wire.Entry
@@ -52,7 +52,7 @@ func (t *Tree) Reclaim(ctx context.Context, in ashlar.SessionID, ino ashlar.Inod
 }
 
 // reclaimed takes in the lease on a suspended file, unless it was returned meanwhile.
-func (l *leases) reclaimed(asked uint64, ino ashlar.Inode, mode ashlar.LeaseMode) bool {
+func (l *leases) reclaimed(asked uint64, ino ashlar.Inode, mode wire.LeaseMode) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.m[ino]

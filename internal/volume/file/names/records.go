@@ -180,7 +180,7 @@ func (r *records) take() {
 	for k := range r.inodes {
 		i := &r.inodes[k]
 		if i.x == nil {
-			i.x = &Lease{ino: i.Attr.Inode, mode: ashlar.LeaseExclusive, used: true, announced: true, unshared: true, record: record{known: true}, counted: free}
+			i.x = &Lease{ino: i.Attr.Inode, mode: wire.LeaseExclusive, used: true, announced: true, unshared: true, record: record{known: true}, counted: free}
 			i.x.full = i.Attr.Type == ashlar.TypeDir
 			l.m[i.Attr.Inode] = i.x
 		}

@@ -36,7 +36,7 @@ func (t *Tree) maker(cred *ashlar.Cred) *leases {
 // must be held.
 func (l *leases) steady(ino ashlar.Inode) *Lease {
 	x := l.m[ino]
-	if x == nil || x.mode == ashlar.LeaseNone || x.giving != nil || !x.known || l.journal.changing[ino] > 0 {
+	if x == nil || x.mode == wire.LeaseNone || x.giving != nil || !x.known || l.journal.changing[ino] > 0 {
 		return nil
 	}
 	x.used = true
@@ -46,7 +46,7 @@ func (l *leases) steady(ino ashlar.Inode) *Lease {
 // own returns what is known under an exclusive lease that may be changed. mu must
 // be held.
 func (l *leases) own(ino ashlar.Inode) *Lease {
-	if x := l.steady(ino); x != nil && x.mode == ashlar.LeaseExclusive {
+	if x := l.steady(ino); x != nil && x.mode == wire.LeaseExclusive {
 		return x
 	}
 	return nil
@@ -199,7 +199,7 @@ func (t *Tree) MakeHere(cred *ashlar.Cred, m *wire.Make) (e wire.Entry, ok bool)
 	made := *m
 	made.Open, made.Exclusive = false, true
 	e, ok = t.here(cred, &made)
-	e.Lease = ashlar.LeaseExclusive
+	e.Lease = wire.LeaseExclusive
 	return e, ok
 }
 
@@ -210,7 +210,7 @@ func (t *Tree) mayMake(r *records, dir ashlar.Inode) (missing func()) {
 	d := l.steady(dir)
 	switch {
 	case d == nil || d.counted == limited:
-	case d.mode != ashlar.LeaseExclusive:
+	case d.mode != wire.LeaseExclusive:
 		if l.raisable(d, t.o.Clock) {
 			return t.raising([]ashlar.Inode{dir})
 		}

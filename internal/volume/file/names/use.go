@@ -20,7 +20,7 @@ var PageSize = uint64(os.Getpagesize())
 
 // Demand is what a read or write needs of a file's data.
 type Demand struct {
-	Mode ashlar.LeaseMode // that it needs
+	Mode wire.LeaseMode // that it needs
 	Span
 	// Paged: the kernel may hold pages of the span locked meanwhile. Of a write
 	// that is the last page.
@@ -33,7 +33,7 @@ type Demand struct {
 // locked is what the kernel may hold locked while it waits.
 func (a *Demand) locked() Span {
 	s := Span{a.Off &^ (PageSize - 1), (a.End + PageSize - 1) &^ (PageSize - 1)}
-	if a.Mode == ashlar.LeaseExclusive && !a.Cached {
+	if a.Mode == wire.LeaseExclusive && !a.Cached {
 		s.Off = max(s.Off, s.End-PageSize)
 	}
 	return s
@@ -70,7 +70,7 @@ func (t *Tree) Use(ctx context.Context, ino ashlar.Inode, a Demand) (end func(),
 		x := l.m[ino]
 		if x != nil && x.mode >= a.Mode && left > 0 && x.open(a.Cached) {
 			x.begin()
-			if a.Mode == ashlar.LeaseExclusive {
+			if a.Mode == wire.LeaseExclusive {
 				l.unfollow(x) // it may be written to
 			}
 			l.mu.Unlock()
@@ -193,7 +193,7 @@ func (l *leases) written(ino ashlar.Inode) (out []Span) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, a := range l.waiting[ino] {
-		if s := a.locked(); a.Paged && a.Mode == ashlar.LeaseExclusive && !slices.Contains(out, s) {
+		if s := a.locked(); a.Paged && a.Mode == wire.LeaseExclusive && !slices.Contains(out, s) {
 			out = append(out, s)
 		}
 	}
@@ -201,7 +201,7 @@ func (l *leases) written(ino ashlar.Inode) (out []Span) {
 }
 
 // acquire asks for a lease.
-func (t *Tree) acquire(ctx context.Context, ino ashlar.Inode, mode ashlar.LeaseMode) error {
+func (t *Tree) acquire(ctx context.Context, ino ashlar.Inode, mode wire.LeaseMode) error {
 	var e wire.Entry
 	if err := t.Do(ctx, ashlar.Cred{Checked: true}, &wire.AcquireLease{Inode: ino, Mode: mode}, &e); err != nil {
 		return err
@@ -215,7 +215,7 @@ func (t *Tree) acquire(ctx context.Context, ino ashlar.Inode, mode ashlar.LeaseM
 }
 
 // UseNow is use for who can not wait: nil if the lease is not there.
-func (t *Tree) UseNow(ino ashlar.Inode, mode ashlar.LeaseMode) *Lease {
+func (t *Tree) UseNow(ino ashlar.Inode, mode wire.LeaseMode) *Lease {
 	if t.left() == 0 {
 		return nil
 	}
@@ -240,7 +240,7 @@ func (t *Tree) UseShared(ino ashlar.Inode) (end func(), ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.m[ino]
-	if x == nil || x.mode != ashlar.LeaseShared || l.hasLostPages(ino) {
+	if x == nil || x.mode != wire.LeaseShared || l.hasLostPages(ino) {
 		return nil, false
 	}
 	x.begin()
@@ -262,5 +262,5 @@ func (t *Tree) Keeps(ino ashlar.Inode) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.m[ino]
-	return x != nil && x.mode > ashlar.LeaseNone && x.giving == nil
+	return x != nil && x.mode > wire.LeaseNone && x.giving == nil
 }

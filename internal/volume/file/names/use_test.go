@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names/namestest"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // The kernel keeps a page locked while a read or write of it waits for a lease. An invalidation
@@ -24,7 +25,7 @@ func TestALeaseIsReturnedAroundALockedPageOfAnySize(t *testing.T) {
 		})
 		var writer sync.WaitGroup
 		writer.Go(func() {
-			if end, err := tree.Use(t.Context(), 7, Demand{Mode: ashlar.LeaseExclusive, Span: Span{inside, inside + 8}, Paged: true}); err == nil {
+			if end, err := tree.Use(t.Context(), 7, Demand{Mode: wire.LeaseExclusive, Span: Span{inside, inside + 8}, Paged: true}); err == nil {
 				end()
 			}
 		})

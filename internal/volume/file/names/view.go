@@ -37,7 +37,7 @@ func (v View) Keep(ino ashlar.Inode) time.Duration {
 	l := &v.t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if x := l.m[ino]; x == nil || x.giving != nil || x.mode == ashlar.LeaseNone {
+	if x := l.m[ino]; x == nil || x.giving != nil || x.mode == wire.LeaseNone {
 		return 0
 	}
 	return v.left

@@ -55,7 +55,7 @@ func (r *Recovery) Leases() (held []wire.HeldLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, ino := range slices.Sorted(maps.Keys(r.exclusive)) {
-		held = append(held, wire.HeldLease{Inode: ino, Mode: ashlar.LeaseExclusive})
+		held = append(held, wire.HeldLease{Inode: ino, Mode: wire.LeaseExclusive})
 	}
 	return held
 }

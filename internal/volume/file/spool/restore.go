@@ -103,10 +103,10 @@ func (r *Recovery) lease(ctx context.Context, ino ashlar.Inode) (*wire.Entry, er
 	if r.holds(ino) { // AcquireLease would wait for this session to answer a recall
 		return file, r.do(ctx, &wire.GetAttr{Inode: ino}, file)
 	}
-	if err := r.do(ctx, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}, file); err != nil {
+	if err := r.do(ctx, &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive}, file); err != nil {
 		return nil, err
 	}
-	if file.Lease != ashlar.LeaseExclusive {
+	if file.Lease != wire.LeaseExclusive {
 		return nil, ashlar.E("acquire lease", ashlar.Busy, "", errors.New("the leader has granted no exclusive lease"))
 	}
 	r.hold(ino)

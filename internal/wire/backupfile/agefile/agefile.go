@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/report"
 )
 
 const (
@@ -66,7 +67,7 @@ func Encrypt(to io.Writer, keys []string, info wire.BackupInfo) (w io.WriteClose
 }
 
 // EncryptListed is Encrypt for a backup from a listing.
-func EncryptListed(to io.Writer, keys []string, b *ashlar.MetadataBackup) (io.WriteCloser, error) {
+func EncryptListed(to io.Writer, keys []string, b *report.MetadataBackup) (io.WriteCloser, error) {
 	cluster, _ := ashlar.ParseClusterID(b.Cluster) // a listing lacks it only if no copy is readable
 	w, _, err := Encrypt(to, keys, wire.BackupInfo{Cluster: cluster, History: ashlar.History(b.History), Index: b.Index, Time: b.Time.UnixNano()})
 	return w, err

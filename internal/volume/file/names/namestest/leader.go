@@ -16,7 +16,7 @@ import (
 // Leader gives whatever lease is asked for, when it is let.
 type Leader struct {
 	mu    sync.Mutex
-	asked []ashlar.LeaseMode
+	asked []wire.LeaseMode
 	gate  chan struct{} // nil: at once
 }
 
@@ -35,7 +35,7 @@ func (g *Leader) Hold() (let func()) {
 }
 
 // Asked tells whether it was asked for a lease.
-func (g *Leader) Asked(mode ashlar.LeaseMode) bool {
+func (g *Leader) Asked(mode wire.LeaseMode) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.Contains(g.asked, mode)

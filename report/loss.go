@@ -1,9 +1,11 @@
-package ashlar
+package report
 
 import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"github.com/ashlarfs/ashlar"
 )
 
 // Loss describes disks that held the last in-sync replicas of placement groups, and what becomes of
@@ -15,23 +17,23 @@ type Loss struct {
 	Accepted bool `json:"accepted"`
 	// Restored means that the disk stays in the cluster, with the older contents to which it was
 	// restored. Otherwise the disks are removed.
-	Restored bool        `json:"restored,omitempty"`
-	Disks    []DiskID    `json:"disks"`          // in ascending order
-	Groups   []LostGroup `json:"groups"`         // in ascending order
-	Scanned  uint64      `json:"inodes_scanned"` // progress of the search for affected files
-	Files    uint64      `json:"files"`          // entries in the list of affected files
+	Restored bool            `json:"restored,omitempty"`
+	Disks    []ashlar.DiskID `json:"disks"`          // in ascending order
+	Groups   []LostGroup     `json:"groups"`         // in ascending order
+	Scanned  uint64          `json:"inodes_scanned"` // progress of the search for affected files
+	Files    uint64          `json:"files"`          // entries in the list of affected files
 }
 
 // LostGroup is a placement group that has lost every in-sync replica.
 type LostGroup struct {
-	ID    PGID  `json:"id"`    // number of the group
-	Epoch Epoch `json:"epoch"` // the plan is valid only in this epoch of the group
+	ID    ashlar.PGID  `json:"id"`    // number of the group
+	Epoch ashlar.Epoch `json:"epoch"` // the plan is valid only in this epoch of the group
 	// Older is the disk whose older replica takes over. If it is 0, the group's data is given up.
-	Older DiskID `json:"older_replica,omitempty"`
+	Older ashlar.DiskID `json:"older_replica,omitempty"`
 	// Partial is set if that replica was still being created, and so lacks old data too.
 	Partial bool `json:"partial,omitempty"`
 	// Dropped lists the disks whose even older replicas were removed from the group.
-	Dropped []DiskID `json:"dropped,omitempty"`
+	Dropped []ashlar.DiskID `json:"dropped,omitempty"`
 }
 
 // OlderReplicas returns the number of groups that continue with an older replica.
@@ -56,11 +58,11 @@ const (
 
 // FileName is one name under which users know the data of a file.
 type FileName struct {
-	Type    string `json:"type"`                 // one of the constants such as NameFile
-	Path    Name   `json:"path,omitempty"`       // VOLUME:/PATH
-	Image   string `json:"image,omitempty"`      // POOL/NAME or POOL/NAME@SNAPSHOT
-	Object  string `json:"object,omitempty"`     // BUCKET/KEY; an object may also have a Path
-	Version string `json:"version_id,omitempty"` // S3 version ID, unless it is null
+	Type    string      `json:"type"`                 // one of the constants such as NameFile
+	Path    ashlar.Name `json:"path,omitempty"`       // VOLUME:/PATH
+	Image   string      `json:"image,omitempty"`      // POOL/NAME or POOL/NAME@SNAPSHOT
+	Object  string      `json:"object,omitempty"`     // BUCKET/KEY; an object may also have a Path
+	Version string      `json:"version_id,omitempty"` // S3 version ID, unless it is null
 }
 
 // Text returns the name in one line.
@@ -85,8 +87,8 @@ func (n *FileName) Text() string {
 // store data there if it grew.
 type AffectedFile struct {
 	FileName
-	Inode Inode  `json:"inode"` // the same for all names of a file
-	Size  uint64 `json:"size"`  // in bytes
+	Inode ashlar.Inode `json:"inode"` // the same for all names of a file
+	Size  uint64       `json:"size"`  // in bytes
 	// Unavailable counts the bytes in groups that still wait for their disks. It includes the groups in
 	// which any of the file's chunks waits for a shard set.
 	Unavailable uint64 `json:"bytes_unavailable"`
@@ -98,7 +100,7 @@ type AffectedFile struct {
 }
 
 // Damage lists the files with blocks that Ashlar could not repair. Conn.Damage in package admin
-// returns it. Since 0.12.0.
+// returns it.
 type Damage struct {
 	Files []DamagedFile `json:"files"` // in the order of their inodes
 	// Incomplete is set if further files are affected. Either the masters are still searching for
@@ -110,12 +112,12 @@ type Damage struct {
 // hard links appears under one name.
 type DamagedFile struct {
 	FileName
-	Inode Inode `json:"inode"` // identifies the file for an acknowledgment
+	Inode ashlar.Inode `json:"inode"` // identifies the file for an acknowledgment
 	// Unreadable counts the blocks that have no valid copy on a reachable disk. Reading them fails. A
 	// block that was shared with a snapshot or clone counts for all of them until it is freed.
 	Unreadable uint64 `json:"blocks_unreadable"`
 	// Awaits lists the absent disks that may have a valid copy of unreadable blocks.
-	Awaits []DiskID `json:"awaited_disks,omitempty"`
+	Awaits []ashlar.DiskID `json:"awaited_disks,omitempty"`
 	// Ambiguous is a lower bound of the blocks that were accepted with mismatched checksums after a
 	// power loss or by a salvage. Each may hold a partial unsynced write, or outdated or damaged data.
 	Ambiguous uint64 `json:"blocks_ambiguous"`

@@ -1,4 +1,4 @@
-package ashlar
+package report
 
 import (
 	"cmp"
@@ -26,7 +26,7 @@ type Status struct {
 	// a shard set lacks shards or a safe layout, or its disks have not checked their shards since they started.
 	Redundant bool `json:"redundant"`
 	// Settled reports whether the cluster is as safe as its configuration allows. Health is then "ok",
-	// or "degraded" only by the problems "pool_one_replica" and "masters_share_rack". Since 0.7.0.
+	// or "degraded" only by the problems "pool_one_replica" and "masters_share_rack".
 	Settled bool `json:"settled,omitempty"`
 
 	Leader    string `json:"leader"`    // name of the leading master
@@ -42,13 +42,12 @@ type Status struct {
 	Images   []ImagesStatus `json:"images,omitempty"` // totals of images, by pool
 	Sessions []SessionState `json:"sessions"`         // client sessions
 
-	// Tiers lists the cold tiers of pools. Since 0.15.0.
+	// Tiers lists the cold tiers of pools.
 	Tiers []TierStatus `json:"tiers,omitempty"`
 
-	// DeletedVolumes lists the volumes in the trash. Since 0.10.0.
+	// DeletedVolumes lists the volumes in the trash.
 	DeletedVolumes []DeletedVolume `json:"deleted_volumes,omitempty"`
 
-	// MetadataBackup is nil if the leader is older than 0.7.0.
 	MetadataBackup *MetadataBackupStatus `json:"metadata_backup,omitempty"`
 
 	Total    uint64 `json:"bytes_total"`     // raw capacity
@@ -59,10 +58,9 @@ type Status struct {
 	// shard rebuilds, since they started.
 	Synced uint64 `json:"bytes_synced"`
 
-	// Scrub describes the automatic scrub. It is nil if the leader is older than 0.7.0.
+	// Scrub describes the automatic scrub.
 	Scrub *ScrubStatus `json:"scrub,omitempty"`
 
-	// Upgrade is nil if the leader is older than 0.12.0.
 	Upgrade *UpgradeStatus `json:"upgrade,omitempty"`
 }
 
@@ -149,14 +147,14 @@ type DiskStatus struct {
 	Groups   int      `json:"groups"`           // placement groups with a replica on the disk
 	Damaged  uint64   `json:"blocks_damaged"`   // blocks that were found damaged
 	Repaired uint64   `json:"blocks_repaired"`  // damaged blocks that were repaired
-	// ShardSets counts the shard sets of cold tiers for which the disk holds shards. Since 0.15.0.
+	// ShardSets counts the shard sets of cold tiers for which the disk holds shards.
 	ShardSets      int    `json:"shard_sets,omitempty"`
 	ShardBytes     uint64 `json:"shard_bytes,omitempty"`     // size of these shards
 	ShardsDamaged  uint64 `json:"shards_damaged,omitempty"`  // shards that were found damaged
 	ShardsRepaired uint64 `json:"shards_repaired,omitempty"` // damaged shards that were rebuilt
-	// ReplacedBy is the disk that is replacing this one, or 0. Since 0.16.0.
+	// ReplacedBy is the disk that is replacing this one, or 0.
 	ReplacedBy uint32 `json:"replaced_by,omitempty"`
-	// PathUsedBy is 0 unless another disk has taken over Path. Since 0.16.0.
+	// PathUsedBy is 0 unless another disk has taken over Path.
 	PathUsedBy uint32 `json:"path_used_by,omitempty"`
 	// Reserve is the space that new data leaves free. Free excludes it.
 	Reserve uint64 `json:"bytes_reserved,omitempty"`
@@ -200,17 +198,17 @@ type PoolStatus struct {
 	Labels   []string `json:"labels,omitempty"` // the pool uses disks that have all of them
 	Groups   int      `json:"groups"`           // number of placement groups
 	Repair   Repair   `json:"repair"`           // progress and settings of repair
-	// Capacity is nil if the pool has no reachable disks, if one of them has not reported to the
-	// leader yet, or if the leader is older than 0.7.0.
+	// Capacity is nil if the pool has no reachable disks, or if one of them has not reported to the
+	// leader yet.
 	Capacity *Capacity `json:"capacity,omitempty"`
 }
 
 // Repair describes the copying in a pool: re-replication, resynchronization, shard rebuilds and rebalancing.
 type Repair struct {
 	// Reason is the most urgent purpose of the copying: RepairRestore, RepairDrain or RepairRebalance.
-	// It is empty if nothing is being copied. Since 0.16.0.
+	// It is empty if nothing is being copied.
 	Reason string `json:"reason,omitempty"`
-	// ShardSets counts the shard sets whose shards are being rebuilt or moved. Since 0.16.0.
+	// ShardSets counts the shard sets whose shards are being rebuilt or moved.
 	ShardSets int `json:"shard_sets,omitempty"`
 
 	Groups int    `json:"groups"`           // placement groups with a replica that is catching up
@@ -290,9 +288,8 @@ type VolumeStatus struct {
 	Bytes       uint64 `json:"bytes"`        // sum of the file sizes
 	Snapshots   int    `json:"snapshots"`    // number of volume snapshots
 	// Trash is the zero value if the volume's trash is off and empty.
-	Trash TrashStatus `json:"trash,omitzero"`
-	// Snapdir is empty if the leader's release is older than 0.12.0.
-	Snapdir Snapdir `json:"snapdir,omitempty"`
+	Trash   TrashStatus `json:"trash,omitzero"`
+	Snapdir Snapdir     `json:"snapdir,omitempty"`
 }
 
 // Snapdir says whether listings of a volume's root include the directory /.snapshots. Programs can
@@ -325,6 +322,6 @@ type SessionState struct {
 	Name   string  `json:"name"`           // chosen by the client
 	Silent float64 `json:"silent_seconds"` // seconds since the last renewal
 	Opens  int     `json:"opens"`          // open files that the masters track
-	// Release is the client's release number or "before 0.12.0". It is empty if the leader does not know it.
+	// Release is the client's release number. It is empty if the leader does not know it.
 	Release string `json:"release,omitempty"`
 }

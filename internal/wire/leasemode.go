@@ -1,4 +1,4 @@
-package ashlar
+package wire
 
 import "fmt"
 

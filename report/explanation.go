@@ -1,4 +1,4 @@
-package ashlar
+package report
 
 // Explanation describes where replicas are stored and why, according to the leading master. It is
 // the result of Conn.Explain in package admin.
@@ -11,7 +11,7 @@ type Explanation struct {
 	Disks []DiskStatus `json:"disks"`
 	// Nodes lists the nodes that the query names or that hold a replica of one of the Groups.
 	Nodes []NodeStatus `json:"nodes"`
-	// Tiers describes the shard sets that the query selects. Since 0.15.0.
+	// Tiers describes the shard sets that the query selects.
 	Tiers []TierWhy `json:"tiers,omitempty"`
 	// Rate is the recent throughput of all repair and rebalancing, in bytes per second.
 	Rate uint64 `json:"bytes_per_second"`
@@ -70,7 +70,7 @@ type LossWhy struct {
 	Homeless int `json:"no_room_to_repair"`
 
 	// DamagedDisks lists the remaining disks whose damaged blocks or missing files may have no other intact copy
-	// afterwards. That data would be lost, whatever the counts above say. Since 0.16.0.
+	// afterwards. That data would be lost, whatever the counts above say.
 	DamagedDisks []uint32 `json:"lose_data_of_damaged_disks,omitempty"`
 
 	Voters    int  `json:"masters"`        // voting masters

@@ -7,33 +7,33 @@ import (
 	"time"
 )
 
-// report prints figures and records the missed targets.
-type report struct {
+// printer prints figures and records the missed targets.
+type printer struct {
 	out    io.Writer
 	missed []string
 }
 
 // say prints a figure without a bar.
-func (r *report) say(format string, args ...any) {
+func (r *printer) say(format string, args ...any) {
 	fmt.Fprintf(r.out, "  "+format+"\n", args...)
 }
 
 // title begins a group of figures.
-func (r *report) title(format string, args ...any) {
+func (r *printer) title(format string, args ...any) {
 	fmt.Fprintf(r.out, format+"\n", args...)
 }
 
 // atMost prints a figure that must not exceed its bar.
-func (r *report) atMost(what string, got, bar float64, unit string) {
+func (r *printer) atMost(what string, got, bar float64, unit string) {
 	r.judge(got <= bar, what, got, "at most", bar, unit)
 }
 
 // atLeast prints a figure that must reach its bar.
-func (r *report) atLeast(what string, got, bar float64, unit string) {
+func (r *printer) atLeast(what string, got, bar float64, unit string) {
 	r.judge(got >= bar, what, got, "at least", bar, unit)
 }
 
-func (r *report) judge(ok bool, what string, got float64, word string, bar float64, unit string) {
+func (r *printer) judge(ok bool, what string, got float64, word string, bar float64, unit string) {
 	verdict := "ok"
 	if !ok {
 		r.missed = append(r.missed, what)

@@ -1,4 +1,4 @@
-package ashlar
+package report
 
 import "time"
 
@@ -16,7 +16,6 @@ type MetadataBackupStatus struct {
 	Error    string    `json:"error,omitempty"`    // why the last attempt failed, completely or in part
 	Running  bool      `json:"running"`            // a backup is in progress
 
-	// Archive is nil if the leader is older than 0.12.0.
 	Archive *MetadataArchiveStatus `json:"archive,omitempty"`
 	// CleanupHeld reports that no space is freed, because the last restore was inexact.
 	CleanupHeld bool `json:"cleanup_held"`

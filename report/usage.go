@@ -1,6 +1,10 @@
-package ashlar
+package report
 
-import "time"
+import (
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 // UsageView selects how a [Usage] divides the space.
 type UsageView string
@@ -18,7 +22,7 @@ const (
 const UsageEntriesMax = 2000
 
 // UsageQuery selects a report of the used space. The zero value gives the overview of the cluster.
-// Since 0.13.0.
+// .
 type UsageQuery struct {
 	// By is the view. Empty selects UsageByDirectory.
 	By UsageView
@@ -85,15 +89,15 @@ type UsageFigures struct {
 
 // UsageEntry is one row of a [Usage].
 type UsageEntry struct {
-	Kind UsageKind `json:"kind"`           // what the entry counts
-	Name Name      `json:"name,omitempty"` // depends on Kind
+	Kind UsageKind   `json:"kind"`           // what the entry counts
+	Name ashlar.Name `json:"name,omitempty"` // depends on Kind
 	UsageFigures
 	// Frees is the stored data that deleting only this snapshot or emptying only this trash would free.
 	// It is nil in the other views, and unless the report is complete.
 	Frees *uint64 `json:"frees_bytes,omitempty"`
 }
 
-// Usage is a report of the used space. Since 0.13.0.
+// Usage is a report of the used space.
 type Usage struct {
 	By    UsageView  `json:"by"`    // the view
 	State UsageState `json:"state"` // which figures are known

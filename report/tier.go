@@ -1,4 +1,4 @@
-package ashlar
+package report
 
 // TierStatus describes the cold tier of one pool.
 type TierStatus struct {
@@ -46,7 +46,7 @@ type ShardSetCounts struct {
 }
 
 // TierWhy explains the shard sets of one tier that a query selects. A query about placement groups selects all
-// sets of their pools. Since 0.15.0.
+// sets of their pools.
 type TierWhy struct {
 	Pool string         `json:"pool"` // name of the pool
 	Sets ShardSetCounts `json:"sets"` // the selected sets by state

@@ -1,4 +1,4 @@
-package ashlar
+package report
 
 import (
 	"fmt"
@@ -7,7 +7,7 @@ import (
 
 // Headline returns the health for a person to read. It is a bare "ok" only if the loss of any one
 // failure domain loses nothing. A cluster that is configured without redundancy gets a headline such as
-// "ok, but no redundancy: only one master". Programs should use Health. Since 0.8.0.
+// "ok, but no redundancy: only one master". Programs should use Health.
 func (s *Status) Headline() string {
 	var causes, pools []string
 	voters := 0

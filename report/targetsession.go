@@ -1,4 +1,4 @@
-package ashlar
+package report
 
 // TargetSession is the iSCSI session of an initiator with a target. Package admin lists them.
 type TargetSession struct {

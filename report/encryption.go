@@ -1,4 +1,6 @@
-package ashlar
+package report
+
+import "github.com/ashlarfs/ashlar"
 
 // The states of a [StorageLocation].
 const (
@@ -30,7 +32,7 @@ type StorageLocation struct {
 // String describes the location and its state in one sentence.
 func (l StorageLocation) String() string {
 	if l.Kind == LocationNode {
-		return Printable("the encryption of node " + l.Node + " is unknown: " + l.Detail)
+		return ashlar.Printable("the encryption of node " + l.Node + " is unknown: " + l.Detail)
 	}
 	name := "the " + l.Kind + " directory " + l.Path
 	switch l.Kind {
@@ -44,9 +46,9 @@ func (l StorageLocation) String() string {
 	}
 	switch l.State {
 	case LocationPlain:
-		return Printable(name + " is not encrypted: " + l.Detail)
+		return ashlar.Printable(name + " is not encrypted: " + l.Detail)
 	case LocationUnknown:
-		return Printable("the encryption of " + name + " is unknown: " + l.Detail)
+		return ashlar.Printable("the encryption of " + name + " is unknown: " + l.Detail)
 	}
-	return Printable(name + " is " + l.State + ": " + l.Detail)
+	return ashlar.Printable(name + " is " + l.State + ": " + l.Detail)
 }
