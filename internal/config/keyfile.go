@@ -31,12 +31,11 @@ func (f keyFile) Read() ([]byte, error) {
 
 func (f keyFile) Write(key []byte) error {
 	return editClientFile(string(f), func(text []byte, _ *clientFile) ([]byte, error) {
-		body := bytes.TrimPrefix(text, []byte("\ufeff"))
 		var p unstable.Parser
-		for p.Reset(body); p.NextExpression(); {
+		for p.Reset(text); p.NextExpression(); {
 			if e := p.Expression(); e.Kind == unstable.KeyValue {
 				if name := e.Key(); name.Next() && strings.EqualFold(string(name.Node().Data), "key") {
-					start := len(text) - len(body) + int(e.Value().Raw.Offset)
+					start := int(e.Value().Raw.Offset)
 					return slices.Concat(text[:start], []byte("'''\n"), key, []byte("'''"), text[start+int(e.Value().Raw.Length):]), nil
 				}
 			}

@@ -13,10 +13,10 @@ import (
 )
 
 func TestANewKeyLeavesTheRestOfTheClientFile(t *testing.T) {
-	const before, after = "\ufeff# key = 'comment'\r\nmasters = [\"a:1\"]\r\nkey = ", " # mine\r\nvolume = 'main'\r\n"
+	const before, after = "# key = 'comment'\r\nmasters = [\"a:1\"]\r\nkey = ", " # mine\r\nvolume = 'main'\r\n"
 	for _, old := range []string{"'''\r\nold\r\n'''", `"""old"""`, strconv.Quote("old\nkey")} {
 		file := filepath.Join(t.TempDir(), "client.toml")
-		if err := os.WriteFile(file, []byte(before+old+after), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte("\ufeff"+before+old+after), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := keyFile(file).Write([]byte("new\n")); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // updateClientFile makes the masters setting of a client file name the given masters. It changes nothing else.
@@ -26,7 +27,7 @@ func updateClientFile(file string, cluster ashlar.ClusterID, masters []Master) e
 	})
 }
 
-// readClientFile decodes a client file that can be read repeatedly, unlike a pipe. It returns the file's text.
+// readClientFile decodes a client file that can be read repeatedly, unlike a pipe. It returns the file's text in UTF-8.
 func readClientFile(file string, raw *clientFile) ([]byte, error) {
 	fi, err := os.Stat(file)
 	if err != nil {
@@ -39,7 +40,7 @@ func readClientFile(file string, raw *clientFile) ([]byte, error) {
 	if err == nil {
 		_, err = decodeBytes(file, text, raw)
 	}
-	return text, err
+	return textenc.Decode(text), err
 }
 
 // editing keeps the updates of the masters and of the key from undoing each other.
@@ -80,9 +81,8 @@ type listEntry struct {
 
 // masterEntries returns the entries of the masters setting in a valid client file.
 func masterEntries(text []byte) (entries []listEntry) {
-	body := bytes.TrimPrefix(text, []byte("\ufeff"))
 	var p unstable.Parser
-	for p.Reset(body); p.NextExpression(); {
+	for p.Reset(text); p.NextExpression(); {
 		e := p.Expression()
 		if e.Kind != unstable.KeyValue || e.Value().Kind != unstable.Array {
 			continue
@@ -92,7 +92,7 @@ func masterEntries(text []byte) (entries []listEntry) {
 		}
 		for it := e.Value().Children(); it.Next(); {
 			if n := it.Node(); n.Kind == unstable.String {
-				start := len(text) - len(body) + int(n.Raw.Offset)
+				start := int(n.Raw.Offset)
 				entries = append(entries, listEntry{string(n.Data), start, start + int(n.Raw.Length)})
 			}
 		}

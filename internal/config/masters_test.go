@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 var twoMasters = []Master{{"n1", "a:1"}, {"n2", "b:1"}}
@@ -20,7 +21,7 @@ var masterEdits = []struct{ name, before, after string }{
 	{"removed", `masters = ["n0=x:1", "n1=a:1", "n2=b:1", "n3=y:1", "n4=z:1"]`, `masters = ["n1=a:1", "n2=b:1"]`},
 	{"all replaced", `masters = ["n3=x:1", "n4=y:1"]`, `masters = ["n1=a:1", "n2=b:1"]`},
 	{"without names", `masters = ["dns:1", "a:1"]`, `masters = ["dns:1", "a:1", "n2=b:1"]`},
-	{"BOM and CRLF", "\ufeffmasters = [\"n1=a:1\"]\r\n", "\ufeffmasters = [\"n1=a:1\", \"n2=b:1\"]\r\n"},
+	{"CRLF", "masters = [\"n1=a:1\"]\r\n", "masters = [\"n1=a:1\", \"n2=b:1\"]\r\n"},
 	{"comments in the list", "masters = [\n\"n0=x:1\" # a, b\n,\n\"n1=a:1\", # c\n]", "masters = [\n # a, b\n\n\"n1=a:1\", \"n2=b:1\", # c\n]"},
 	{"comma in a comment", "masters = [\"n1=a:1\", \"n2=b:1\", # c,\n\"n3=x:1\"]", "masters = [\"n1=a:1\", \"n2=b:1\", # c,\n]"},
 	{"inside a string", "key = '''\nmasters = [\"n0=x:1\"]'''\nmasters = [\"n2=b:1\"]", "key = '''\nmasters = [\"n0=x:1\"]'''\nmasters = [\"n2=b:1\", \"n1=a:1\"]"},
@@ -43,7 +44,7 @@ func FuzzEditMasters(f *testing.F) {
 		if _, err := decodeBytes("f", text, &before); err != nil || len(before.Masters) == 0 {
 			return
 		}
-		edited := editMasters(text, twoMasters)
+		edited := editMasters(textenc.Decode(text), twoMasters)
 		if _, err := decodeBytes("f", edited, &after); err != nil || after.Key != before.Key || after.Volume != before.Volume {
 			t.Fatalf("%q became %q: %v", text, edited, err)
 		}

@@ -1,12 +1,13 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
+
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // Redacted replaces a secret in text that is given to others.
@@ -17,7 +18,7 @@ const Redacted = "***"
 // Comments and the values of misspelled settings are removed, because they may hold secrets.
 func Redact(file []byte, filter func(string) string) ([]byte, error) {
 	var tree map[string]any
-	if toml.Unmarshal(bytes.TrimPrefix(file, []byte("\ufeff")), &tree) != nil {
+	if toml.Unmarshal(textenc.Decode(file), &tree) != nil {
 		return nil, errors.New("the file is not valid TOML, so its secrets cannot be found")
 	}
 	return toml.Marshal(redactValue("", tree, filter))

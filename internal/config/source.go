@@ -11,6 +11,8 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
+
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // fileMax bounds a configuration file, in bytes.
@@ -60,10 +62,7 @@ func decode(file string, dst any) (*source, error) {
 }
 
 func decodeBytes(file string, b []byte, dst any) (*source, error) {
-	if bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff")) {
-		return nil, &Error{Where: file, What: "the file is encoded as UTF-16", Want: "save it as UTF-8"}
-	}
-	b = bytes.TrimPrefix(b, []byte("\ufeff"))
+	b = textenc.Decode(b)
 	d := toml.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(dst); err != nil {

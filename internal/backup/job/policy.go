@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 const (
@@ -73,7 +74,7 @@ func (j *Job) hasPolicy() bool {
 func (s *Settings) cleanPolicy() error {
 	var patterns []string
 	for _, pattern := range s.Exclude {
-		pattern = strings.TrimSpace(strings.TrimPrefix(pattern, "\ufeff"))
+		pattern = strings.TrimSpace(textenc.Decode(pattern))
 		if rest, ok := strings.CutPrefix(pattern, s.Volume+":"); ok && !s.Site {
 			pattern = "/" + strings.TrimLeft(rest, "/")
 		}

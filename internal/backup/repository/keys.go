@@ -9,6 +9,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // Identities are the private keys that decrypt backups.
@@ -27,7 +28,7 @@ func IsWrongKey(err error) bool {
 // that a password manager adds. Its error does not quote the file.
 func ParseIdentities(text []byte) (Identities, error) {
 	var keys, commented Identities
-	upper := strings.ToUpper(strings.TrimPrefix(string(text), "\ufeff"))
+	upper := strings.ToUpper(textenc.Decode(string(text)))
 	for i, line := range strings.Split(upper, "\n") {
 		isComment := strings.HasPrefix(strings.TrimSpace(line), "#")
 		for _, word := range keyLike.FindAllString(line, -1) {

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // Environment is how a command that the console offers reaches the outside. A terminal gives the
@@ -76,7 +77,7 @@ func (inv *Invocation) ReadTextFile(file string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(WithoutByteOrderMark(f), limit+1))
+	return io.ReadAll(io.LimitReader(textenc.NewReader(f), limit+1))
 }
 
 // ReadText reads a file to import, or standard input: of one that is too large, enough to tell that.

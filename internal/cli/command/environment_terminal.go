@@ -23,6 +23,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // terminalEnv is the environment of a command that runs as a process of its own.
@@ -83,7 +84,7 @@ func (e terminalEnv) ReadSecret(file, env, prompt string) ([]byte, error) {
 		fmt.Fprintln(e.inv.Err)
 		return b, err
 	}
-	line, err := bufio.NewReader(io.LimitReader(WithoutByteOrderMark(e.inv.In), 2*secretLineMax)).ReadBytes('\n')
+	line, err := bufio.NewReader(io.LimitReader(textenc.NewReader(e.inv.In), 2*secretLineMax)).ReadBytes('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}

@@ -7,25 +7,17 @@ import (
 	"io"
 	"os"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // secretLineMax exceeds the length limit of every secret.
 const secretLineMax = 8 << 10
 
-// WithoutByteOrderMark removes a byte order mark, and converts UTF-16 that has one. Notepad and
-// PowerShell save text in these ways.
-func WithoutByteOrderMark(r io.Reader) io.Reader {
-	return transform.NewReader(r, unicode.BOMOverride(transform.Nop))
-}
-
 // SecretLine returns the secret in a text without its line end. It refuses a text that would give a
 // different secret than the one that its author sees.
 func SecretLine(text []byte) ([]byte, error) {
-	text = bytes.TrimRight(bytes.TrimPrefix(text, []byte("\ufeff")), "\r\n")
+	text = bytes.TrimRight(textenc.Decode(text), "\r\n")
 	switch {
 	case len(text) > secretLineMax:
 		return nil, fmt.Errorf("the secret is longer than %d bytes", secretLineMax)
@@ -44,7 +36,7 @@ func readSecretFile(file string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(WithoutByteOrderMark(f), 2*secretLineMax))
+	text, err := io.ReadAll(io.LimitReader(textenc.NewReader(f), 2*secretLineMax))
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/siteconfig"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // NewConfig returns `ashlar config`.
@@ -74,7 +75,7 @@ func readConfig(inv *command.Invocation, file string) (_ *siteconfig.File, err e
 	var text []byte
 	if file == "-" {
 		file = "standard input"
-		text, err = io.ReadAll(io.LimitReader(command.WithoutByteOrderMark(inv.In), siteconfig.FileMax+1))
+		text, err = io.ReadAll(io.LimitReader(textenc.NewReader(inv.In), siteconfig.FileMax+1))
 	} else {
 		text, err = inv.ReadTextFile(file, siteconfig.FileMax)
 	}

@@ -9,12 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // The directories of the administrator's programs, next to the node's configuration file.
@@ -51,11 +49,7 @@ func decode(file string) (string, error) {
 	if len(file) > ImportMax {
 		return "", ashlar.E("import", ashlar.TooBig, "", errors.New("the file is larger than 1 MiB, the limit for an imported configuration"))
 	}
-	text, _, err := transform.String(unicode.BOMOverride(transform.Nop), file)
-	if err != nil {
-		return "", ashlar.E("import", ashlar.Invalid, "", err)
-	}
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimSuffix(text, "\x1a")), nil
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimSuffix(textenc.Decode(file), "\x1a")), nil
 }
 
 // Import reads CTDB's public_addresses, or a keepalived.conf. Errors have their line.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // What a head writes anew in each life. A machine has one head, as it has one port 445.
@@ -130,7 +131,7 @@ func smbConf(server admin.SMBServer, shares []admin.Share, extra string) string 
 	if slices.ContainsFunc(shares, func(s admin.Share) bool { return s.Guest }) {
 		set("map to guest", "bad user")
 	}
-	extra, level := strings.TrimPrefix(extra, "\ufeff"), "0"
+	extra, level := textenc.Decode(extra), "0"
 	for _, m := range logLevel.FindAllStringSubmatch(extra, -1) {
 		level = strings.TrimSpace(m[1])
 	}

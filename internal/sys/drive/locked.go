@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 	"github.com/ashlarfs/ashlar/report"
 )
 
@@ -41,7 +42,7 @@ func (s *Survey) configuredMounts() (all []expectedMount) {
 
 // tableRows returns the fields of the entries of fstab or crypttab.
 func tableRows(text string) (rows [][]string) {
-	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
+	for line := range strings.Lines(textenc.Decode(text)) {
 		if fields := strings.Fields(line); len(fields) >= 2 && !strings.HasPrefix(fields[0], "#") {
 			rows = append(rows, fields)
 		}

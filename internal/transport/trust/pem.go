@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -105,7 +106,7 @@ func Parse(text []byte) (*Credential, *wire.Trust, error) {
 func parse(text []byte, kinds ...wire.HolderKind) (*Stored, error) {
 	var rest []byte
 	begun := bytes.Count(text, []byte("-----BEGIN "))
-	for line := range bytes.Lines(bytes.TrimPrefix(text, []byte("\ufeff"))) {
+	for line := range bytes.Lines(textenc.Decode(text)) {
 		rest = append(append(rest, bytes.TrimSpace(line)...), '\n')
 	}
 	blocks := map[string][][]byte{}

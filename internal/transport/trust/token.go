@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -25,7 +26,7 @@ func FormatToken(t *wire.Token) (string, error) {
 
 // cutToken returns what follows the prefix, without what copying has added.
 func cutToken(s string) (string, bool) {
-	s = strings.Join(strings.Fields(strings.TrimPrefix(s, "\ufeff")), "")
+	s = strings.Join(strings.Fields(textenc.Decode(s)), "")
 	return strings.CutPrefix(strings.ToLower(s), tokenPrefix)
 }
 

@@ -173,11 +173,7 @@ func (p *parser) file(into *entry, name string, depth int) {
 		p.failf(name, "the configuration is too large: the limit is %d bytes in %d files", confBytesMax, confFilesMax)
 		return
 	}
-	text, err := decode(b)
-	if err != nil {
-		p.failf(name, "%v", err)
-		return
-	}
+	text := decode(b)
 	p.secrets.collect(text)
 	open := []*entry{into}
 	for _, l := range p.lines(name, text) {

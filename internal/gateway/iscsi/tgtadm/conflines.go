@@ -3,8 +3,7 @@ package tgtadm
 import (
 	"strings"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // logicalLine is a line of targets.conf that has a meaning, with those that continue it.
@@ -18,10 +17,9 @@ type logicalLine struct {
 
 // decode returns the text of a file, whatever editor saved it: with a byte order mark, in
 // UTF-16, with the line ends of other systems, with the mark that ended files of DOS.
-func decode(b []byte) (string, error) {
-	b, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
-	s := strings.TrimSuffix(string(b), "\x1a")
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(s), err
+func decode(b []byte) string {
+	s := strings.TrimSuffix(textenc.Decode(string(b)), "\x1a")
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(s)
 }
 
 // logicalLineMax is the longest line with those that continue it, in bytes.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // Entry is an exported directory of the server.
@@ -34,11 +35,11 @@ func Parse(text []byte, resolve Resolver) (entries []Entry, notes []string, err 
 	if len(text) > FileMax {
 		return nil, nil, ashlar.E("exports", ashlar.TooBig, "", fmt.Errorf("the exports file is larger than the limit of %d bytes", FileMax))
 	}
-	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, nil, ashlar.E("exports", ashlar.Invalid, "", errors.New("the exports file is binary or UTF-16: save it as UTF-8 text"))
+	if text = textenc.Decode(text); bytes.IndexByte(text, 0) >= 0 {
+		return nil, nil, ashlar.E("exports", ashlar.Invalid, "", errors.New("the exports file is binary: save it as UTF-8 text"))
 	}
 	p := &parser{resolve: resolve, noted: map[string]bool{}, byPath: map[string]int{}}
-	s := strings.TrimPrefix(string(text), "\ufeff")
+	s := string(text)
 	s = strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\r", "\n")
 	var all []string
 	n, first := 0, 1

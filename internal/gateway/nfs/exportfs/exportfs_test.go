@@ -113,7 +113,7 @@ func TestWhatCanNotBeTakenOverIsNamed(t *testing.T) {
 		"/a all(rw)":                 "is a host name",
 		"/a gss/krb5i(rw)":           "write *(sec=krb5i)",
 		"/a *(refer=/b@10.0.0.1)":    "is not supported",
-		"\xff\xfe/\x00a\x00":         "UTF-16",
+		"/\x00a\x00":                 "UTF-8",
 		"/a 10.0.0.1(anonuid=me)":    "must be a number",
 		"/a 10.0.0.0/255.0.255.0":    "is not an IP address or a network",
 		"/a 10.0.0.1 10.0.0.1(rw)":   "listed twice",

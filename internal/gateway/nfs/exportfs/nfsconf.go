@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // Conf holds the settings of nfs.conf(5) that apply to exports.
@@ -23,11 +24,11 @@ func (c *Conf) Read(text []byte) (notes []string, err error) {
 	if len(text) > FileMax {
 		return fail(ashlar.TooBig, "", fmt.Errorf("the file is larger than the limit of %d bytes", FileMax))
 	}
-	if bytes.IndexByte(text, 0) >= 0 {
-		return fail(ashlar.Invalid, "", errors.New("the file is binary or UTF-16: save it as UTF-8 text"))
+	if text = textenc.Decode(text); bytes.IndexByte(text, 0) >= 0 {
+		return fail(ashlar.Invalid, "", errors.New("the file is binary: save it as UTF-8 text"))
 	}
 	section := ""
-	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
+	for i, line := range strings.Split(string(text), "\n") {
 		if comment := strings.IndexAny(line, "#;"); comment >= 0 {
 			line = line[:comment]
 		}

@@ -14,7 +14,8 @@ var confFiles = map[string]string{
 	"[mountd]\n[nfsd]\nmanage-gids=y\n":                     "off",
 	"[mountd]\ninclude = /etc/more\n":                       "line 2: include is ignored",
 	"[mountd]\nmanage-gids=$GIDS\n":                         "expected y or n",
-	"\xff\xfe[\x00m\x00":                                    "UTF-16",
+	"[\x00m\x00":                                            "UTF-8",
+	"\xff\xfe" + strings.Join(strings.Split("[mountd]\nmanage-gids=y", ""), "\x00") + "\x00": "on",
 }
 
 func TestManageGIDsIsReadFromNFSConf(t *testing.T) {

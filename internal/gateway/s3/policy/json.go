@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"strconv"
+	"unicode/utf8"
+
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // depthMax is the deepest nesting of objects and arrays. A valid policy needs 6 levels.
@@ -14,7 +17,10 @@ var errJSON = malformed("This policy contains invalid Json")
 // decode returns the JSON object in a text. Numbers and Booleans become strings. Unlike
 // json.Unmarshal, it refuses a repeated name, which would silently replace a condition.
 func decode(text []byte) (map[string]any, error) {
-	text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))
+	if !utf8.Valid(text) { // The policy is stored and returned as it is.
+		return nil, malformed("Policies must be encoded in UTF-8")
+	}
+	text = bytes.TrimSpace(textenc.Decode(text))
 	if !bytes.HasPrefix(text, []byte("{")) {
 		return nil, malformed("Policies must be valid JSON and the first byte must be '{'")
 	}

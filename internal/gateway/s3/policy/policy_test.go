@@ -166,3 +166,14 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestAPolicyInUTF16IsRefused(t *testing.T) {
+	text := document(`{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/*"}`)
+	if _, err := Parse([]byte(text), "b"); err != nil {
+		t.Fatal(err)
+	}
+	wide := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
+	if _, err := Parse([]byte(wide), "b"); err == nil {
+		t.Error("a policy that cannot be stored as it is was accepted")
+	}
+}

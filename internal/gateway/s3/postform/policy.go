@@ -1,7 +1,6 @@
 package postform
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"maps"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3err"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // policy is the document that restricts the fields of a signed form.
@@ -88,7 +88,7 @@ func (p *policy) parse(encoded string) error {
 		return invalid("invalid Base64 encoding.")
 	}
 	var document map[string]any
-	if json.Unmarshal([]byte(escapes.Replace(string(bytes.TrimPrefix(text, []byte("\ufeff"))))), &document) != nil {
+	if json.Unmarshal([]byte(escapes.Replace(string(textenc.Decode(text)))), &document) != nil {
 		return errJSON
 	}
 	for _, name := range slices.Sorted(maps.Keys(document)) {

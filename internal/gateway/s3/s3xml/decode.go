@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3err"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // Namespace is the XML namespace of the S3 API.
@@ -25,7 +26,7 @@ func Malformed(format string, args ...any) error {
 // Decode decodes a document with the given root element into v. It accepts any namespace and a byte
 // order mark. The caller limits the size of the document.
 func Decode(data []byte, root string, v any) error {
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
+	data = textenc.Decode(data)
 	err := checkOutline(data, root)
 	if err == nil {
 		err = xml.Unmarshal(data, v)

@@ -83,8 +83,8 @@ func Read(r io.Reader) (f File, err error) {
 	if len(b) > fileMax {
 		return f, ashlar.E("read", ashlar.TooBig, "", fmt.Errorf("the file is larger than the limit of %d bytes for an smb.conf", fileMax))
 	}
-	text, err := decode(b)
-	if err != nil || strings.ContainsRune(text, 0) {
+	text := decode(b)
+	if strings.ContainsRune(text, 0) {
 		return f, ashlar.E("read", ashlar.Invalid, "", errors.New("the file is not text: save it as UTF-8"))
 	}
 	f, p := parse(text, false)

@@ -7,10 +7,9 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/charmap"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 // parameter is a line NAME = VALUE.
@@ -61,9 +60,8 @@ func keyOf(name string) string {
 }
 
 // decode returns the text of a file, whatever editor saved it.
-func decode(b []byte) (string, error) {
-	b, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n", "\x1a", "", "\ufeff", "").Replace(string(b)), err
+func decode(b []byte) string {
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n", "\x1a", "", "\ufeff", "").Replace(textenc.Decode(string(b)))
 }
 
 // lines yields the lines that mean something, by their numbers. As in Samba's lib/util/tini.c, only whole
