@@ -92,20 +92,3 @@ func TestAdviceFromALeaderWithoutKindsLeadsToAHealthyCluster(t *testing.T) {
 		a.Healthy(wire.RiskMastersCount)
 	})
 }
-
-// The master counts as an old one until it is restarted, which stands for its upgrade.
-func TestAdviceForTimestampsInTheFutureLeadsToAHealthyCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, _ := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
-		before := c.status()
-		a := c.behindOldLeader(func(st *wire.Status) {
-			if st.Term == before.Term {
-				st.Problems = append(st.Problems, wire.Risk{Severity: warning, Kind: wire.RiskTimeAhead})
-			}
-		})
-		a.Problem(wire.RiskTimeAhead, "then upgrade the masters")
-		c.stop(before.Leader)
-		c.start(c.peer(before.Leader))
-		a.Healthy(wire.RiskMastersCount)
-	})
-}

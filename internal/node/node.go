@@ -207,7 +207,6 @@ func (n *Node) initRPC() {
 	})
 	enrol.Invite(n.server, n.conf, n.keeper, n.conn, n.reportEvent)
 	enrol.ServePredecessors(n.server, n.conf, n.ring, n.leader, n.conn)
-	n.server.Handle((&wire.GetBuild{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return new(wire.ThisBuild()), nil })
 	n.server.Handle((&wire.GetEncryption{}).Kind(), n.getEncryption)
 	n.server.Handle((&wire.GetJoinRules{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return n.encryption.JoinRules(), nil })
 	n.initAlerts()

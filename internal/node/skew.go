@@ -42,7 +42,7 @@ func (s *skewWatch) compare(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, skewInterval)
 	defer cancel()
 	var reply wire.ClockReply
-	if s.leader.Call(ctx, &wire.GetClock{}, &reply) != nil { // there is no leader, or it is older than 0.7.0
+	if s.leader.Call(ctx, &wire.GetClock{}, &reply) != nil { // there is no leader
 		return
 	}
 	skew := time.Duration(s.clock.Wall() - reply.Cluster)

@@ -28,7 +28,6 @@ const (
 	RiskLinkSlow          = "link_slow"
 	RiskNodeRoom          = "node_room"
 	RiskClockSkew         = "clock_skew"
-	RiskTimeAhead         = "time_ahead" // only from leaders before 0.7.0
 	RiskDiskFailed        = "disk_failed"
 	RiskDiskStalled       = "disk_stalled"
 	RiskDiskSlow          = "disk_slow"

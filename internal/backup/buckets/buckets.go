@@ -185,9 +185,6 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 		result.OriginalExists = target == nil && b.known && slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name && x.ID == b.state.ID })
 		return result, nil
 	}
-	if err := r.activate(ctx); err != nil {
-		return result, err
-	}
 	if begun == nil { // afterwards, a client may have stored an object with that name
 		if err := r.removeSnapshotsDir(ctx, b, record.Path); err != nil {
 			return result, err
@@ -218,11 +215,6 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 		return result, err
 	}
 	return result, r.endImport(ctx, target)
-}
-
-// activate makes sure that all masters know the records of an imported bucket.
-func (r *restorer) activate(ctx context.Context) error {
-	return plumbing.Wire(r.c.Admin()).Call(ctx, &wire.Activate{Capability: wire.CapabilityBucketSnapshots}, &wire.Empty{})
 }
 
 // obstacle returns the reason why a copy must stay as it is, or "". target is the bucket in its directory, or nil.

@@ -48,9 +48,6 @@ func (r *restorer) restorePart(ctx context.Context, top directory) (Result, erro
 }
 
 func (r *restorer) importPart(ctx context.Context, b *bucketCopy, target *admin.BucketInfo, result *Result) error {
-	if err := r.activate(ctx); err != nil {
-		return err
-	}
 	im := r.newImporter(&target.Bucket)
 	im.unversioned = target.Versioning == admin.VersioningOff
 	if b.path != target.Path {

@@ -232,7 +232,7 @@ func (r *run) writeStream(ctx context.Context, src source, from, to string, retr
 	defer func() { _ = changes.Close(ctx) }() // otherwise the end of the session closes it
 	changes.ForBackup(retry)
 	o := repository.WriteOptions{
-		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, Copies: true, LimitDownload: true,
+		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, LimitDownload: true,
 		Starting: func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
 	}
 	if r.site != nil {

@@ -56,7 +56,7 @@ func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*
 	} else if len(all) >= JobsMax {
 		return nil, ashlar.E("add backup job", ashlar.TooBig, j.Name, fmt.Errorf("a cluster can have at most %d backup jobs", JobsMax))
 	}
-	leftover, err := state.Find(ctx, c, policyDocuments+j.Name) // of a job that an older release has removed
+	leftover, err := state.Find(ctx, c, policyDocuments+j.Name) // a job that was removed before 0.12.0 leaves its policy
 	if err != nil {
 		return nil, err
 	}

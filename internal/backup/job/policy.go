@@ -25,8 +25,7 @@ const (
 	excludeBytesMax = 8 << 10
 )
 
-// Policy has the settings that releases before 0.12.0 do not know. Their commands would drop these
-// settings from the job's record, so the policy has its own record.
+// Policy has the settings of a job that are stored in a second configuration record.
 type Policy struct {
 	// Site makes the job back up the configuration and all volumes and images.
 	Site bool `json:"site,omitempty"`
@@ -119,7 +118,7 @@ func (j *Job) decodePolicy(d ashlar.Document) error {
 	if record.checkExclusions() != nil || !record.countsAreValid() {
 		return ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, errors.New("the exclusions or the retention of the backup job are invalid"))
 	}
-	if j.VerifyEvery == 0 { // the command of an older release has turned the verification off
+	if j.VerifyEvery == 0 { // a job's record from before 0.12.0 can disagree with its policy
 		record.VerifyParts = 0
 	}
 	j.Policy, j.edit = record.Policy, record.Edit

@@ -51,7 +51,7 @@ func TestAChainEndsAfterTheLongestRetention(t *testing.T) {
 	}
 }
 
-func TestACommandOfAnOlderReleaseCannotDropThePolicy(t *testing.T) {
+func TestAPolicyBelongsToTheJobWithItsID(t *testing.T) {
 	docs, j := new(documenttest.Memory), hourly()
 	j.version, j.Policy = 0, Policy{KeepMonthly: 12, Exclude: []string{"/tmp"}}
 	if err := j.put(t.Context(), docs); err != nil {

@@ -200,7 +200,8 @@ func (j *Job) Repository(ctx context.Context, docs ashlar.DocumentReader, in sto
 	return j.openRepository(in).Of(s.SourceID).Expecting(j.expected(history, s.Last, now)), err
 }
 
-// expected omits the backups that a node of an older release may have pruned without recording it yet.
+// expected returns the backups that the store must have. It omits expired backups, because a stored
+// history can list backups that were already pruned.
 func (s *Settings) expected(history []Entry, last Entry, now time.Time) (ids []string) {
 	for _, e := range history {
 		recent := !e.Taken.After(now) && now.Unix()-e.Taken.Unix() < s.Keep

@@ -10,15 +10,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// manifestCopySuffix ends with indexSuffix, so that earlier versions delete the copy with its backup.
+// manifestCopySuffix ends the name of the second copy of a manifest.
 const manifestCopySuffix = manifestSuffix + indexSuffix
 
-// writeManifest stores a manifest, and its copy if withCopy is set. It returns the names of the objects.
-func (r *Repository) writeManifest(ctx context.Context, m *manifest, withCopy bool) ([]string, error) {
-	suffixes := []string{manifestSuffix}
-	if withCopy {
-		suffixes = append(suffixes, manifestCopySuffix)
-	}
+// writeManifest stores a manifest and its copy. It returns the names of the objects.
+func (r *Repository) writeManifest(ctx context.Context, m *manifest) ([]string, error) {
+	suffixes := []string{manifestSuffix, manifestCopySuffix}
 	names := make([]string, len(suffixes))
 	var group errgroup.Group
 	for i, suffix := range suffixes {

@@ -27,7 +27,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
 
-// formatVersion is the highest version of a manifest. A backup has the lowest version that its records allow.
+// formatVersion is the version of the manifests that are written. Version 1 is read in the same way.
 const formatVersion = 2
 
 // An object is named JOB/BACKUP/CHECKSUM, followed by one of these suffixes.

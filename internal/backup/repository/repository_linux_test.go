@@ -193,6 +193,20 @@ func (f *fixture) write(s stream.Source) Backup {
 	return b
 }
 
+// writeVersion1 stores a backup in format version 1, which has no copies of the indexes and the manifest.
+func (f *fixture) writeVersion1(s stream.Source) Backup {
+	f.Helper()
+	b := f.write(s)
+	check(f, f.repo.deleteObjects(f.Context(), f.objects(indexSuffix)))
+	f.replaceManifest(b.ID, func(m *manifest) {
+		m.Version = 1
+		for i := range m.Segments {
+			m.Segments[i].IndexCopy = false
+		}
+	})
+	return b
+}
+
 func (f *fixture) restore(id, path string) (map[string]string, error) {
 	r, err := f.repo.Read(f.Context(), id, ReadOptions{Identities: []age.Identity{f.key}, Path: path})
 	if err != nil {
@@ -316,8 +330,8 @@ func TestADamagedOrMissingObjectIsNamed(t *testing.T) {
 	for _, suffix := range []string{segmentSuffix, manifestSuffix} {
 		for _, missing := range []bool{false, true} {
 			f, v := newFixture(t), newVolume(4)
-			f.write(v.change(30))
-			name, last := f.objects(suffix)[0], f.write(v.change(1))
+			f.writeVersion1(v.change(30))
+			name, last := f.objects(suffix)[0], f.writeVersion1(v.change(1))
 			if found, err := f.repo.Verify(t.Context(), VerifyOptions{Identities: []age.Identity{f.key}}); err != nil || found != nil {
 				t.Fatal(found, err)
 			}
@@ -345,11 +359,11 @@ func TestADamagedOrMissingObjectIsNamed(t *testing.T) {
 func TestAFailedRestoreNamesTheNewestBackupBeforeTheDamage(t *testing.T) {
 	for _, suffix := range []string{segmentSuffix, manifestSuffix} {
 		f, v := newFixture(t), newVolume(4)
-		f.write(v.change(30))
-		before, want := f.write(v.change(1)), v.contents()
-		victim := f.write(v.change(1))
-		f.write(v.change(1))
-		last, names := f.write(v.change(1)), f.objects(suffix)
+		f.writeVersion1(v.change(30))
+		before, want := f.writeVersion1(v.change(1)), v.contents()
+		victim := f.writeVersion1(v.change(1))
+		f.writeVersion1(v.change(1))
+		last, names := f.writeVersion1(v.change(1)), f.objects(suffix)
 		name := names[slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, victim.ID) })]
 		b, err := f.store.Read(t.Context(), name, 0, store.ToEnd)
 		check(t, errors.Join(err, f.store.Delete(t.Context(), name)))

@@ -64,7 +64,7 @@ func (v *volume) overwrite(ino ashlar.Inode, offset, size int) {
 
 func (f *fixture) writeWith(s stream.Source, segmentData uint64) Backup {
 	f.Helper()
-	b, err := f.repo.Write(f.Context(), s, WriteOptions{Recipients: f.options().Recipients, SegmentData: segmentData, Copies: true})
+	b, err := f.repo.Write(f.Context(), s, WriteOptions{Recipients: f.options().Recipients, SegmentData: segmentData})
 	check(f, err)
 	return b
 }
@@ -367,6 +367,7 @@ func TestTheRequestsOfABackupDoNotGrowAndItStillFindsDamage(t *testing.T) {
 		}
 	}
 	f.flip(f.objects(manifestSuffix)[0], 0)
+	f.flip(f.objects(manifestCopySuffix)[0], 0)
 	found := false
 	for range backups / rereadsPerBackup {
 		_, damage, err := Open(cache.ForBackup(f.store), "job").ListWithDamage(t.Context())
@@ -413,7 +414,7 @@ func TestACloneFromTheOlderSnapshotIgnoresTheChangesOfItsOwnBackup(t *testing.T)
 	f.wantRestore(f.write(v.change(0)).ID, "", v.contents())
 }
 
-func TestOnlyABackupWithNewRecordsHasVersion2AndListsItsUnreadableData(t *testing.T) {
+func TestABackupHasVersion2AndListsItsUnreadableData(t *testing.T) {
 	f, v := newFixture(t), newVolume(1)
 	v.fill("a/file", 100)
 	first, file := f.write(v.change(0)), v.last
@@ -426,7 +427,7 @@ func TestOnlyABackupWithNewRecordsHasVersion2AndListsItsUnreadableData(t *testin
 	}
 	c, err := f.repo.load(t.Context())
 	check(t, err)
-	if a, b := c.manifests[first.ID].Version, c.manifests[second.ID].Version; a != 1 || b != 2 {
+	if a, b := c.manifests[first.ID].Version, c.manifests[second.ID].Version; a != 2 || b != 2 {
 		t.Errorf("the versions are %d and %d", a, b)
 	}
 	if result, err := stream.RestoreDirectory(t.Context(), f.open(""), t.TempDir(), stream.RestoreOptions{}); err == nil || len(result.Lost) != 2 {

@@ -41,10 +41,8 @@ type segment struct {
 	Size        int64  `json:"size"`
 	IndexOffset int64  `json:"index_offset"`
 	IndexSum    string `json:"index_sum"`
-	// IndexCopy is set if the index is also stored as an object of its own.
+	// IndexCopy is set if the index is also stored as an object of its own. Backups before 0.12.0 lack that copy.
 	IndexCopy bool `json:"index_copy,omitempty"`
-	// Version is the format version that the records need, if that is above 1.
-	Version int `json:"version,omitempty"`
 	// Replaced and Cloned are the bytes of older data that the records remove and share.
 	Replaced uint64 `json:"replaced,omitempty"`
 	Cloned   uint64 `json:"cloned,omitempty"`

@@ -52,8 +52,6 @@ func (b *segmentBuilder) add(r *stream.Record) error {
 	b.progress.Bytes += uint64(len(r.Data))
 	if r.Kind == stream.Attributes {
 		b.progress.Files++
-	} else if r.Kind > stream.MoreXattrs {
-		b.summary.Version = formatVersion
 	}
 	if b.summary.Replaced += r.Replaced; r.Kind == stream.Clone {
 		b.summary.Cloned += r.Size

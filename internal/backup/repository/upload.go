@@ -15,13 +15,12 @@ const uploadsAtOnce = 2
 
 // uploader stores the segments of one backup concurrently.
 type uploader struct {
-	repo        *Repository
-	id          string
-	indexCopies bool
-	group       *errgroup.Group
-	slots       chan struct{}
-	uploads     []*upload // in the order of the stream
-	stored      atomic.Uint64
+	repo    *Repository
+	id      string
+	group   *errgroup.Group
+	slots   chan struct{}
+	uploads []*upload // in the order of the stream
+	stored  atomic.Uint64
 }
 
 // upload is one segment. Its receipt is valid once built is closed.
@@ -75,18 +74,16 @@ func (u *uploader) start(ctx context.Context, b *segmentBuilder, next *stream.Po
 
 func (u *uploader) store(ctx context.Context, b *segmentBuilder, this *upload) error {
 	s, data, err := b.finish()
-	s.IndexCopy = u.indexCopies
+	s.IndexCopy = true
 	this.receipt = receipt{Segment: s, Progress: b.progress, Unreadable: b.unreadable}
 	if close(this.built); err != nil {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return u.repo.store.Create(ctx, u.repo.name(u.id, s.Sum, segmentSuffix), data) })
-	if s.IndexCopy {
-		group.Go(func() error {
-			return u.repo.store.Create(ctx, u.repo.name(u.id, s.IndexSum, indexSuffix), data[s.IndexOffset:])
-		})
-	}
+	group.Go(func() error {
+		return u.repo.store.Create(ctx, u.repo.name(u.id, s.IndexSum, indexSuffix), data[s.IndexOffset:])
+	})
 	if err := group.Wait(); err != nil {
 		return err
 	}

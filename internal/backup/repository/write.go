@@ -26,9 +26,6 @@ type WriteOptions struct {
 	Progress   func(Progress)   // may be nil
 	// Starting, unless nil, is called before the first write to a backup that has no manifest. An error ends the backup.
 	Starting func(id string) error
-	// Copies stores the manifest and the index of each segment twice, so that a lost object costs only its own data.
-	// Releases before 0.12.0 never delete the copies.
-	Copies bool
 	// LimitDownload ends an increment with [ErrFragmented] once its restore could download too much.
 	LimitDownload bool
 	// Site and Members are as in [Backup].
@@ -78,7 +75,7 @@ func (r *Repository) Write(ctx context.Context, src stream.Source, o WriteOption
 		return Backup{}, err
 	}
 	if o.Site {
-		m.Version, m.Backup.Site, m.Backup.Members = formatVersion, true, o.Members
+		m.Backup.Site, m.Backup.Members = true, o.Members
 	}
 	if done := c.manifests[m.Backup.ID]; done == nil {
 		if err := notify(o.Starting, m.Backup.ID); err != nil {
@@ -105,7 +102,7 @@ func (r *Repository) Write(ctx context.Context, src stream.Source, o WriteOption
 func (w *writer) storeSegments(ctx context.Context, c *catalog, src stream.Source) error {
 	m := w.manifest
 	group, ctx := errgroup.WithContext(ctx)
-	w.uploader = &uploader{repo: w.repo, id: m.Backup.ID, indexCopies: w.opts.Copies, group: group, slots: make(chan struct{}, uploadsAtOnce)}
+	w.uploader = &uploader{repo: w.repo, id: m.Backup.ID, group: group, slots: make(chan struct{}, uploadsAtOnce)}
 	start, err := w.resume(ctx, c)
 	if err == nil {
 		err = src.Send(ctx, start, func(rec *stream.Record) error { return w.add(ctx, rec) })
@@ -119,7 +116,7 @@ func (w *writer) storeSegments(ctx context.Context, c *catalog, src stream.Sourc
 		return err
 	}
 	for _, u := range w.uploader.uploads {
-		m.Segments, m.Version = append(m.Segments, u.receipt.Segment), max(m.Version, u.receipt.Segment.Version)
+		m.Segments = append(m.Segments, u.receipt.Segment)
 	}
 	m.Backup.Stored, m.Backup.Unreadable = w.uploader.stored.Load(), sortRanges(m.Backup.Unreadable)
 	return nil
@@ -140,7 +137,7 @@ func (c *catalog) newManifest(h stream.Header, recipients []string) (*manifest, 
 	}
 	b.ID = h.To.Created.UTC().Format(idTime) + "-" + sumOf(fmt.Appendf(nil, "%q %q %q %q", h.Source, h.To.ID, b.Parent, b.Recipients))[:12]
 	b.Chain = cmp.Or(b.Chain, b.ID)
-	return &manifest{Version: 1, Backup: b, Header: h, Sequence: c.sequence + 1, Follows: c.predecessors(b.ID)}, nil
+	return &manifest{Version: formatVersion, Backup: b, Header: h, Sequence: c.sequence + 1, Follows: c.predecessors(b.ID)}, nil
 }
 
 // resume adopts the stored sequence of segments that reaches furthest, and returns where it ends.
@@ -227,7 +224,7 @@ func (w *writer) commit(ctx context.Context) (Backup, error) {
 		now = time.Now
 	}
 	m.Backup.Finished = now().UTC()
-	names, err := w.repo.writeManifest(ctx, m, w.opts.Copies)
+	names, err := w.repo.writeManifest(ctx, m)
 	if err != nil {
 		return Backup{}, err
 	}

@@ -88,7 +88,7 @@ func (p *poolAssigner) assign(ctx context.Context, n *volumeNode, dir string, so
 		p.assigned[pool] = true
 		return nil
 	}
-	refusals := []ashlar.Kind{ashlar.NotExist, ashlar.Permission, ashlar.NotOwner, ashlar.Unsupported, ashlar.Version}
+	refusals := []ashlar.Kind{ashlar.NotExist, ashlar.Permission, ashlar.NotOwner}
 	if required || !slices.Contains(refusals, ashlar.KindOf(err)) {
 		return err
 	}

@@ -162,16 +162,14 @@ By default, the job verifies the next of 60 parts of its data each day.` + backu
 	return c
 }
 
-// applyDefaults completes the settings of a new job with the defaults that depend on other flags or on the cluster.
-func applyDefaults(ctx context.Context, a *admin.Conn, s *job.Settings, changed func(flag string) bool) error {
+// applyDefaults completes the settings of a new job with the defaults that depend on other flags.
+func applyDefaults(s *job.Settings, changed func(flag string) bool) {
 	if !changed("keep") && max(s.KeepDaily, s.KeepWeekly, s.KeepMonthly) > 0 {
 		s.Keep = s.Every
 	}
-	if changed("verify-every") {
-		return nil
+	if !changed("verify-every") {
+		s.VerifyByDefault(changed("verify-parts"))
 	}
-	s.VerifyByDefault(changed("verify-parts"))
-	return nil
 }
 
 func (o *jobOptions) add(cmd *cobra.Command, inv *command.Invocation, name, source, location string) error {
@@ -202,9 +200,7 @@ func (o *jobOptions) add(cmd *cobra.Command, inv *command.Invocation, name, sour
 		return err
 	}
 	return inv.Session(ctx, func(c *client.Client) error {
-		if err := applyDefaults(ctx, c.Admin(), &s, cmd.Flags().Changed); err != nil {
-			return err
-		}
+		applyDefaults(&s, cmd.Flags().Changed)
 		_, missing := job.Read(ctx, c, name)
 		j, err := job.Add(ctx, c, s, secret)
 		switch {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// awaitMax is how long an address that should be elsewhere stays for want of a word from there. A
-	// gateway that has died is known for that by then, and those of earlier releases do not say it.
+	// awaitMax is how long a gateway keeps an address until the next owner reports that it is ready.
+	// The failure of that gateway is detected within this time.
 	awaitMax = 2 * time.Second
 	// releasedFor is how long it counts that the last owner has said that an address is removed.
 	releasedFor = time.Second

@@ -48,7 +48,7 @@ func TestANestedExportDoesNotDisturbClientsOfTheOuterOne(t *testing.T) {
 	if !bytes.Equal(p.at("team", "a", "db"), f) {
 		t.Error("the file has another handle")
 	}
-	// Releases before 0.8.0 gave all clients the handles that a mount of the inner export has.
+	// A client may also use the handles of a mount of the inner export.
 	inner := s.mount3("tcp").of(mountProgram, ok, procMount, "/main/team/a").text()
 	p.do(putFH(f), saveFH, putFH([]byte(inner)), named(11, "link")).want(22, ok).want(32, ok).want(22, ok).want(11, ok)
 	s.export(outer)

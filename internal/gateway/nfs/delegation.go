@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -32,8 +31,7 @@ const (
 
 // delegating is a gateway's settings and counters for delegations.
 type delegating struct {
-	disabled    bool        // by the configuration
-	unsupported atomic.Bool // by a master or another gateway
+	disabled bool // by the configuration
 
 	clientMax, gatewayMax int
 	lease, returnTime     time.Duration // see recall.go
@@ -44,8 +42,6 @@ type delegating struct {
 	held    int // at the last count, plus the requests since
 	counted time.Time
 }
-
-func (g *delegating) off() bool { return g.disabled || g.unsupported.Load() }
 
 // delegation is a client's read delegation of a file.
 type delegation struct {
@@ -111,7 +107,7 @@ func (s *Server) startDelegating() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var watch sync.WaitGroup
 	g.stop = func() { cancel(); watch.Wait() }
-	watch.Go(func() { s.host.WatchRecalls(ctx, s.recallByKey, s.setUnsupported) })
+	watch.Go(func() { s.host.WatchRecalls(ctx, s.recallByKey) })
 }
 
 // eachCaller calls f, with caller.mu held, for every NFS 4 client.
@@ -189,7 +185,7 @@ func (c *compound) delegate(o *opening, dir *node) (_ *delegation, why uint32, _
 		return nil, whyNotWanted, ok
 	case want == wantCancel:
 		return nil, whyCanceled, ok
-	case want == wantWrite || o.access&shareBoth != uint32(wire.ShareRead) || c.s.delegating.off():
+	case want == wantWrite || o.access&shareBoth != uint32(wire.ShareRead) || c.s.delegating.disabled:
 		return nil, whyType, ok
 	case o.deny != 0 || o.create || o.returning() || c.session.former:
 		return nil, whyContention, ok

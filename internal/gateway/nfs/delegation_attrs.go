@@ -27,11 +27,11 @@ const (
 // delegatedTimes are the attributes that only the holder of a delegation can set.
 var delegatedTimes = bitsOf(attrDelegatedAccess, attrDelegatedModify)
 
-// putOpenArguments writes the values that OPEN accepts (RFC 9754, section 3). A gateway before 0.8.0
-// refuses an OPEN that asks for timestamps, so they are offered only while delegations are.
+// putOpenArguments writes the values that OPEN accepts (RFC 9754, section 3).
+// Delegated timestamps are offered only together with delegations.
 func (c *compound) putOpenArguments() {
 	wants := bitsOf(wantAny>>8, wantNone>>8, wantCancel>>8)
-	if !c.s.delegating.off() {
+	if !c.s.delegating.disabled {
 		wants.set(wantTimestampsBit)
 	}
 	for _, b := range []bitmap{

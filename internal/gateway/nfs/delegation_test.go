@@ -281,24 +281,15 @@ func TestASilentClientLosesADelegationAfterItsLeaseAndIsToldAtTheNextGateway(t *
 	}
 }
 
-func TestDelegationsAreRecalledWhenTheyCannotBeKept(t *testing.T) {
+func TestDelegationsAreRecalledByAGatewayThatHasThemTurnedOff(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*setting, *calledClient){
-		"an older node joins": func(s *setting, _ *calledClient) { s.here.c.SetDelegationsOff(true) },
-		"the next gateway has them turned off": func(s *setting, c *calledClient) {
-			c.reconnect(s.another(func(s *setting) { s.server.delegating.disabled = true }))
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := newSetting(t)
-			c := s.calledClient("reader")
-			c.delegated()
-			change(s, c)
-			s.eventually("it is recalled", func() bool { return c.CacheCounts().Recalled > 0 })
-			if c.read(c.create("g")); c.CacheCounts().Granted != 1 {
-				t.Error("another delegation was granted")
-			}
-		})
+	s := newSetting(t)
+	c := s.calledClient("reader")
+	c.delegated()
+	c.reconnect(s.another(func(s *setting) { s.server.delegating.disabled = true }))
+	s.eventually("it is recalled", func() bool { return c.CacheCounts().Recalled > 0 })
+	if c.read(c.create("g")); c.CacheCounts().Granted != 1 {
+		t.Error("another delegation was granted")
 	}
 }
 

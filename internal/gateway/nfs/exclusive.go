@@ -39,13 +39,11 @@ func (v createVerifier) created(a *ashlar.Attr) bool {
 	}
 	atime, _ := v.times(a.Atime)
 	_, mtime := v.times(a.Mtime)
-	// A gateway before 0.9.0 stores the halves of the verifier as seconds.
-	seconds := func(half []byte) int64 { return int64(binary.BigEndian.Uint32(half)&(1<<31-1)) * int64(time.Second) }
-	return a.Atime == atime && a.Mtime == mtime || a.Atime == seconds(v[:4]) && a.Mtime == seconds(v[4:])
+	return a.Atime == atime && a.Mtime == mtime
 }
 
 // timesToReset returns the attributes that the client must set after it has created the current
-// file. There are none unless an older gateway, or one with a wrong clock, has created the file.
+// file. There are none unless a gateway with a wrong clock has created the file.
 func (c *request) timesToReset(o *creation) bitmap {
 	if !o.exclusive() {
 		return bitmap{}

@@ -28,11 +28,11 @@ func TestAnExclusiveCreateLeavesTimesThatAreRightAndIdentifyIt(t *testing.T) {
 	}
 }
 
-func TestAnExclusiveCreateOfAnOlderGatewayIsRecognized(t *testing.T) {
+func TestAnExclusiveCreateOfAGatewayWithAWrongClockIsRecognized(t *testing.T) {
 	s := newSetting(t)
 	p := s.client("one", 0)
 	m := &wire.Make{Parent: filetest.Root, Name: "f", Type: ashlar.TypeFile, Mode: 0o666, Exclusive: true}
-	m.SetTimes(int64(5*time.Second), int64(7*time.Second))
+	m.SetTimes(createVerifier{3: 5, 7: 7}.times(int64(5 * time.Second)))
 	if _, err := s.mount.Make(t.Context(), superuser, m); err != nil {
 		t.Fatal(err)
 	}

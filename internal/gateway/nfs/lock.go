@@ -18,7 +18,7 @@ const (
 type locking struct {
 	number uint64
 	owner  uint64 // by host.Owner
-	name   string // of the owner, for CB_NOTIFY_LOCK; empty if a gateway before 0.8.0 noted the state
+	name   string // of the owner, for CB_NOTIFY_LOCK; empty in a state that was stored before 0.8.0
 	open   *open
 	seq    uint32 // 0 until one was granted; guarded by caller.mu
 

@@ -74,14 +74,6 @@ func (s *Server) recallByKey(t *host.Tenant, key uint64) {
 	}
 }
 
-// setUnsupported is told whether a master or another gateway lacks support for delegations.
-func (s *Server) setUnsupported(unsupported bool) {
-	if s.delegating.unsupported.Store(unsupported); unsupported {
-		s.slog.Info("nfs: delegations are paused, because a master or NFS gateway runs a release before 0.8.0")
-		s.eachCaller(s.recallAll)
-	}
-}
-
 // recallAll recalls all delegations of a client. caller.mu must be held.
 func (s *Server) recallAll(x *caller) {
 	if !x.recalledAll {
@@ -270,7 +262,7 @@ func (s *Server) renew(in *session) (flags uint32, revocations uint64) {
 	if (flags != 0 || len(x.delegations) > 0) && x.callbackSession() == nil {
 		flags |= statusPathDown
 	}
-	if s.delegating.off() {
+	if s.delegating.disabled {
 		s.recallAll(x)
 	}
 	if x.uncontacted {

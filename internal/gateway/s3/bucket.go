@@ -101,7 +101,7 @@ func (r *request) createBucket() error {
 		return errAccessDenied
 	case ashlar.TooBig:
 		return s3err.TooManyBuckets.New("You have attempted to create more buckets than allowed")
-	case ashlar.Version, ashlar.NotExist, ashlar.NotDir:
+	case ashlar.NotExist, ashlar.NotDir:
 		return s3err.InvalidRequest.New("%v", err)
 	}
 	if err != nil {

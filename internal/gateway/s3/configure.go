@@ -15,24 +15,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// accessCapability reports whether the cluster has activated wire.CapabilityS3Access.
-func (r *request) accessCapability() (bool, error) {
-	var active wire.ActiveCapability
-	err := r.server.conf.Store.Route().Call(r.ctx, &wire.GetCapability{}, &active)
-	if errors.Is(err, ashlar.Unsupported) { // the leader runs a release before 0.12.0
-		return false, nil
-	}
-	return active.Capability >= wire.CapabilityS3Access, err
-}
-
 // beginBucketChange is mayCommit for a change of a bucket. The event log attributes the changes in the
 // returned context to the client.
 func (r *request) beginBucketChange() (context.Context, error) {
-	active, err := r.accessCapability()
-	if err == nil {
-		err = r.mayCommit()
-	}
-	if err != nil || !active {
+	if err := r.mayCommit(); err != nil {
 		return r.ctx, err
 	}
 	client := &wire.S3Client{Key: "anonymous", Addr: r.origin.addr.String(), Operation: r.op.name}

@@ -101,13 +101,6 @@ func (r *request) putPublicAccessBlock() error {
 	if err != nil {
 		return err
 	}
-	// An S3 client must not end the administrator's option to downgrade.
-	if active, err := r.accessCapability(); err != nil {
-		return err
-	} else if !active {
-		return s3err.InvalidRequest.New("A public access block needs release %s on all nodes. An administrator must run `ashlar upgrade finish`.",
-			wire.CapabilityS3Access.Since())
-	}
 	return r.configure(http.StatusOK, func(b *admin.Bucket) { b.PublicAccessBlock = block })
 }
 

@@ -76,9 +76,6 @@ func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admi
 func accountProblem(users []admin.SMBUser, own, others map[string]uint32) string {
 	for _, u := range users {
 		uid, has := own[u.Name]
-		if !has && u.CreateAccount { // a later release reports its own problem
-			return fmt.Sprintf("the gateway has not created the account %s: upgrade the gateway", u.Name)
-		}
 		if !has {
 			return fmt.Sprintf("the gateway's machine has no account %s: run `useradd --uid NUMBER %[1]s` with the same UID on all gateways", u.Name)
 		}

@@ -17,7 +17,7 @@ import (
 // configPrefix every few seconds, but the pieces only after a change.
 const (
 	bundlePrefix = "alert-ca/" // followed by the receiver's name, a slash and a digit
-	// inlineMax is the most bytes of certificates in a receiver's own record. Releases before 0.7.0 accept no more.
+	// inlineMax is the most bytes of certificates in a receiver's own record.
 	inlineMax = 16 << 10
 	// authoritiesMax is the most bytes of certificates of one receiver. It leaves room in a commit and in wire.DeliverAlert.
 	authoritiesMax = 6 * pieceMax

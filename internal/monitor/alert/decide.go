@@ -40,7 +40,7 @@ type alertState struct {
 	Alerts []*alert          `json:"alerts,omitempty"` // as they began
 	Outbox []letter          `json:"outbox,omitempty"`
 	Owners map[string]string `json:"owners,omitempty"` // as last told
-	// Deferred has, by Receiver.ID, the end of a pause that the receiver has asked for (since 0.7.0).
+	// Deferred has, by Receiver.ID, the end of a pause that the receiver has asked for.
 	Deferred map[uint64]instant `json:"deferred,omitempty"`
 
 	moved   *instant // since when the owners are others

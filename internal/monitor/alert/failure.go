@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// A node reports a failed delivery as text, because wire.AlertDelivery cannot be extended. These
-// prefixes of the text tell the sender how to go on. They are part of the protocol since 0.7.0.
+// A node reports a failed delivery as text. These prefixes tell the sender how to continue.
 // Any other text means that the receiver takes no message at present.
 const (
 	// rejectedPrefix: the receiver will never accept this message.

@@ -42,7 +42,7 @@ type Receiver struct {
 	Server string `json:"server,omitempty"`
 	// Authorities are certificates in PEM that stand for the machine's own.
 	Authorities string `json:"authorities,omitempty"`
-	// Bundle is set if Authorities is stored below bundlePrefix (since 0.7.0).
+	// Bundle is set if Authorities is stored below bundlePrefix.
 	Bundle bool `json:"ca_bundle,omitempty"`
 	// Sealed is Credentials in JSON, encrypted and bound to Server.
 	Sealed []byte `json:"sealed,omitempty"`

@@ -39,7 +39,6 @@ var runbooks = map[string]string{
 	wire.RiskLinkSlow:          "operations/slow.md#a-slow-link",
 	wire.RiskNodeRoom:          "troubleshoot/problems.md#node_room",
 	wire.RiskClockSkew:         "troubleshoot/problems.md#clock_skew",
-	wire.RiskTimeAhead:         "troubleshoot/problems.md#time_ahead",
 	wire.RiskDiskFailed:        "operations/disks.md#a-disk-fails",
 	wire.RiskDiskStalled:       "operations/disks.md#a-disk-does-not-answer",
 	wire.RiskDiskSlow:          "operations/slow.md#a-slow-disk",
@@ -111,8 +110,5 @@ func label(problems []wire.Risk) {
 		p := &problems[i]
 		p.Kind = cmp.Or(p.Kind, wire.RiskOther)
 		p.Runbook = runbook(p.Kind)
-		if p.Kind == wire.RiskTimeAhead { // the old leader that reports it names no way out
-			p.Next = "correct the clocks of all nodes, then upgrade the masters to 0.7.0 or later"
-		}
 	}
 }

@@ -86,7 +86,7 @@ func probe(ctx context.Context, c *admin.Conn) []MasterWord {
 			err := plumbing.Wire(c).Ask(ctx, addr, &wire.FindLeader{}, &r)
 			var state wire.MasterState
 			if err == nil || ashlar.KindOf(err) == ashlar.NotReady {
-				_ = plumbing.Wire(c).Ask(ctx, addr, &wire.GetMasterState{}, &state) // an earlier release reports nothing
+				_ = plumbing.Wire(c).Ask(ctx, addr, &wire.GetMasterState{}, &state) // the state only adds detail
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -24,7 +24,6 @@ var causes = map[string][]string{
 	wire.RiskMasterWaiting:     {wire.RiskEncryptionLocked},
 	wire.RiskMasterStopped:     {wire.RiskNodeRoom},
 	wire.RiskMastersNoSpare:    masterAway,
-	wire.RiskTimeAhead:         {wire.RiskClockSkew},
 	wire.RiskDiskFailed:        {wire.RiskDiskSMART},
 	wire.RiskDiskStalled:       {wire.RiskDiskSMART},
 	wire.RiskDiskOffline:       {wire.RiskEncryptionLocked, wire.RiskEncryptionMissing},

@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
@@ -13,9 +12,7 @@ import (
 func (c *Config) ownerQuotas(ctx context.Context, s *scrape, v *wire.VolumeStatus) error {
 	for m := (&wire.GetOwnerQuotas{Inode: ashlar.Inode(v.Root), All: true}); ; {
 		var r wire.OwnerQuotas
-		if err := c.Leader(ctx, m, &r); errors.Is(err, ashlar.Unsupported) { // a leader before 0.13.0
-			return nil
-		} else if err != nil {
+		if err := c.Leader(ctx, m, &r); err != nil {
 			return err
 		}
 		for _, q := range r.List {

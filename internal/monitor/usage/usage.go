@@ -116,7 +116,7 @@ func Warnings(u *report.Usage) (list []string) {
 	}
 	if u.MissingGroups > 0 {
 		list = append(list, fmt.Sprintf("The stored data is too low, because %d of the placement groups could not be measured. "+
-			"They are unavailable, or their primary rebuilds its catalog or runs a release before 0.13.0.", u.MissingGroups))
+			"They are unavailable, or their primary rebuilds its catalog.", u.MissingGroups))
 	}
 	if u.Condensed {
 		list = append(list, "The cluster has too many directories to measure each. Small directories may count as files of their parent.")

@@ -2,7 +2,6 @@ package enrol
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -72,9 +71,6 @@ func (g *Guest) Join(ctx context.Context, name, file string) (secret []byte, err
 // Rules returns the cluster's requirements. It does not use up the token.
 func (g *Guest) Rules(ctx context.Context) (r wire.JoinRules, err error) {
 	err = g.call(ctx, "", &wire.GetJoinRules{}, &r)
-	if errors.Is(err, ashlar.Unsupported) { // an older release
-		err = nil
-	}
 	return r, err
 }
 

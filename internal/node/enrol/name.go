@@ -68,8 +68,7 @@ func (i *inviter) checkName(ctx context.Context, name string) error {
 	return CheckName(ctx, i.conn, i.node.Masters, name)
 }
 
-// CheckName has the node that created the token run CheckName. It does not use up the token. Nodes
-// before 0.7.0 accept every name.
+// CheckName has the node that created the token run CheckName. It does not use up the token.
 func (g *Guest) CheckName(ctx context.Context, name string) error {
 	_, err := g.ask(ctx, &wire.Join{Name: name})
 	return err

@@ -78,7 +78,7 @@ func (c *class) set(name, value string) (err error) {
 		c.limits.IOPS, err = parseNumber(value)
 	case "bandwidth":
 		c.limits.Bandwidth, err = config.ParseSize(value)
-	case "export": // it has no effect since 0.16.0, but Kubernetes cannot remove it from a class
+	case "export": // it has no effect, but Kubernetes cannot remove it from a class
 	case "uid":
 		c.uid, err = parseNumber(value)
 	case "gid":

@@ -237,8 +237,8 @@ func (b *directories) rules(ctx context.Context, h handle, mountFlags []string) 
 	return rules, nil
 }
 
-// exportRules returns the rules of the innermost export that contains a volume. Installations from before
-// 0.16.0 name their nodes only there.
+// exportRules returns the rules of the innermost export that contains a volume. An installation
+// may name its nodes only there.
 func (b *directories) exportRules(ctx context.Context, h handle) (rules []admin.ExportRule, err error) {
 	all, _, err := admin.ReadExports(ctx, b.client)
 	for _, e := range all { // an inner export follows the outer ones

@@ -61,7 +61,7 @@ func (c *Cluster) startNode(name string, ended func(error)) error {
 		if err != nil {
 			return err
 		}
-		env := []string{"ASHLAR_CONSOLE=" + n.Console} // not in its file, which older releases would refuse
+		env := []string{"ASHLAR_CONSOLE=" + n.Console} // the address is in dev.json, not in the node's file
 		_, err = start(c.Exe, []string{"serve", "--config", c.nodeFile(name, "ashlar.toml")}, env,
 			c.nodeFile(name, "log"), c.nodeFile(name, "pid"), ended)
 		return err

@@ -23,8 +23,8 @@ func (s *State) retired(dir string) string {
 	return ""
 }
 
-// writeClientFile writes one that every release reads as long as the secret lets in, and then
-// one that acts as a node.
+// writeClientFile writes the client file. It authenticates with the cluster's secret or, once that
+// is retired, with a node's certificate.
 func (s *State) writeClientFile(dir string) error {
 	id, err := ashlar.ParseClusterID(s.Cluster)
 	if err != nil {

@@ -63,7 +63,7 @@ func newSite(t *testing.T, flags ...string) *site {
 	key, err := age.GenerateX25519Identity()
 	f.Check(err)
 	s.options = Options{Repository: repository.Open(s.store, "site"), Identities: repository.Identities{key}}
-	s.write = repository.WriteOptions{Recipients: []string{key.Recipient().String()}, Copies: true}
+	s.write = repository.WriteOptions{Recipients: []string{key.Recipient().String()}}
 	return s
 }
 

@@ -161,7 +161,7 @@ func (m *memberRestore) restoreVolume(ctx context.Context, src stream.Source, vo
 	if err != nil {
 		return err
 	}
-	if m.saved.Loss == "" { // an interrupted command of an earlier build may have stored only the list
+	if m.saved.Loss == "" { // an interrupted command may have stored only the list
 		m.addLostFiles(lost.paths())
 	}
 	return m.restoreBuckets(ctx, buckets.Options{Stream: src.Header()}, volume, lost)

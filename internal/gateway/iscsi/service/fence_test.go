@@ -54,8 +54,6 @@ func TestARemovedInitiatorsForwardedWritesAreFenced(t *testing.T) {
 	}
 	resume()
 	wantError(t, "fence", <-done, nil)
-	w.masters.older.Store(true)
-	wantError(t, "a gateway before 0.14.0", m.admin().AwaitTargets(ctx, all), nil)
 }
 
 func TestAnImageIsYieldedOnlyWithoutSessionsOnAnyGateway(t *testing.T) {

@@ -138,7 +138,7 @@ func (r *route) awaitLimits(ctx context.Context, m *wire.Forward, left time.Dura
 	pause(ctx, left)
 }
 
-// askBacklog asks the owner how long a new command like m would wait. An older owner rejects the request.
+// askBacklog asks the owner how long a new command like m would wait.
 func (r *route) askBacklog(ctx context.Context, m *wire.Forward) (time.Duration, bool) {
 	f := r.i.s.fleet
 	w, ok := f.way(r.i.uuid, 0)

@@ -20,7 +20,6 @@ import (
 type masters struct {
 	cost    atomic.Int64 // requests for records, and the records in the replies
 	refused atomic.Int64 // attempts to lock a name that is shared
-	older   atomic.Bool  // the gateways do not know DrainForwards
 
 	mu      sync.Mutex
 	shared  map[string]int
@@ -90,9 +89,6 @@ func (m *member) admin() *admin.Conn {
 }
 
 func (r adminRoute) Ask(ctx context.Context, addr string, q, reply wire.Message) error {
-	if _, is := q.(*wire.DrainForwards); is && r.m.masters.older.Load() {
-		q = &wire.GetBuild{} // the node has no handler for it
-	}
 	return r.m.client.Call(ctx, addr, q, reply)
 }
 

@@ -41,15 +41,10 @@ func (t *Tenant) RecallDelegations(ctx context.Context, ino ashlar.Inode) error 
 	return t.ask(ctx, &wire.RecallDelegations{Inode: ino}, nil)
 }
 
-// WatchRecalls calls recall for each delegation that the masters recall, until ctx ends. It calls
-// setOff when the cluster stops or starts to support delegations. Neither function may block.
-func (h *Host) WatchRecalls(ctx context.Context, recall func(t *Tenant, key uint64), setOff func(bool)) {
-	for off := false; ctx.Err() == nil; {
-		r, err := h.nextRecalls(ctx, off)
-		if err == nil && r.Off != off {
-			off = r.Off
-			setOff(off)
-		}
+// WatchRecalls calls recall for each delegation that the masters recall, until ctx ends. recall must not block.
+func (h *Host) WatchRecalls(ctx context.Context, recall func(t *Tenant, key uint64)) {
+	for ctx.Err() == nil {
+		r, err := h.nextRecalls(ctx)
 		for _, d := range r.List {
 			if t := h.tenant(d.Tenant); t != nil {
 				recall(t, d.Key)
@@ -62,7 +57,7 @@ func (h *Host) WatchRecalls(ctx context.Context, recall func(t *Tenant, key uint
 }
 
 // nextRecalls waits for the masters' recalls, at most until the session is lost.
-func (h *Host) nextRecalls(ctx context.Context, off bool) (r wire.DelegationRecalls, err error) {
+func (h *Host) nextRecalls(ctx context.Context) (r wire.DelegationRecalls, err error) {
 	session, lost, err := h.masters.WaitSession(ctx)
 	if err != nil {
 		return r, err
@@ -73,7 +68,7 @@ func (h *Host) nextRecalls(ctx context.Context, off bool) (r wire.DelegationReca
 		await(ctx, lost)
 		cancel()
 	}()
-	err = h.masters.DoIn(ctx, session, ashlar.Cred{Checked: true}, &wire.WatchDelegations{Gateways: state.ExportSessions, Off: off}, &r)
+	err = h.masters.DoIn(ctx, session, ashlar.Cred{Checked: true}, &wire.WatchDelegations{Gateways: state.ExportSessions}, &r)
 	return r, err
 }
 

@@ -43,7 +43,7 @@ func (t *Tenant) endLease(hasState bool) {
 		}
 	case t.idle > lapsedTicks:
 		t.depart(handOver)
-	case !t.lapsed || t.idle%Ticks == 0: // repeating it finds out that the tenant was removed, or that an older master leads
+	case !t.lapsed || t.idle%Ticks == 0: // repeating it finds out that the tenant was removed
 		t.recordLapse(true)
 	}
 }

@@ -164,7 +164,6 @@ func (r *runner) poll(ctx context.Context) error {
 func interrupted(ctx context.Context, err error) bool {
 	return err != nil && (ctx.Err() != nil || slices.Contains([]ashlar.Kind{
 		ashlar.NoSession, ashlar.OutcomeUnknown, ashlar.NotLeader, ashlar.NotReady, ashlar.Overloaded, ashlar.Unreachable,
-		ashlar.Unsupported, // the leader has not been upgraded yet
 	}, ashlar.KindOf(err)))
 }
 

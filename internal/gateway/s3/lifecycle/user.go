@@ -8,7 +8,7 @@ import (
 )
 
 // Rules apply with the file permissions of the user who has set them. The stored document names that user in
-// a final comment. Older releases would drop a new field of the bucket's record when they change another one.
+// a final comment.
 
 const (
 	userComment  = "<!--apply as "
