@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -82,7 +83,8 @@ func (n *Node) followMasters(ctx context.Context) {
 // deregisterChunkserver runs on a node without the chunkserver role. If the cluster still lists the node as a
 // chunkserver, it removes that entry as soon as the entry's disks hold no replicas.
 func (n *Node) deregisterChunkserver(ctx context.Context) {
-	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
+	for retry := (backoff.Backoff{Min: time.Second, Max: time.Minute}); ; {
+		pause := retry.Next()
 		st, err := n.conn.Status(ctx)
 		if err == nil {
 			i := slices.IndexFunc(st.Nodes, func(c report.NodeStatus) bool { return c.Name == n.conf.Name })

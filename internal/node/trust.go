@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/vault"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -53,10 +54,7 @@ func (n *Node) followHosts(ctx context.Context, prefix string) {
 			n.keeper.Look()
 			continue
 		}
-		select { // the keeper logs the failure
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		clock.Sleep(ctx, clock.Real, time.Second) // the keeper logs the failure
 	}
 }
 

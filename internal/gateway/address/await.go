@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -40,9 +41,7 @@ func Await(ctx context.Context, c *admin.Conn, addr netip.Addr, home string) (St
 					"the address stays configured and comes up as soon as a gateway can take it; to remove it, run `ashlar address remove %s`", addr)
 			}
 		}
-		select {
-		case <-time.After(awaitPoll):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real, awaitPoll) {
 			return Status{}, cmderr.Hintf(ashlar.E("address", ashlar.Timeout, addr.String(), errors.New(why)),
 				"the gateways keep trying; run `ashlar address list` to see why the address has not arrived")
 		}

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/program"
 )
 
@@ -103,7 +104,7 @@ func (c *checks) run(ctx context.Context, needed func() bool, next func() <-chan
 		}
 		if active {
 			starting = false
-			pause(ctx, programTiming.interval)
+			clock.Sleep(ctx, clock.Real, programTiming.interval)
 			continue
 		}
 		select {
@@ -135,7 +136,7 @@ func (c *checks) repeat(ctx context.Context, name string, state *checkState) {
 		c.mu.Lock()
 		state.record(timing, err)
 		c.mu.Unlock()
-		pause(ctx, timing.interval)
+		clock.Sleep(ctx, clock.Real, timing.interval)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 func TestFallAndRiseDecideWhenACheckCounts(t *testing.T) {
@@ -62,7 +64,7 @@ func TestChecksFollowTheirDirectory(t *testing.T) {
 		go c.run(ctx, func() bool { return true }, func() <-chan struct{} { return nil })
 		expect := func(after time.Duration, want string) {
 			t.Helper()
-			pause(ctx, after)
+			clock.Sleep(ctx, clock.Real, after)
 			synctest.Wait()
 			if got := c.failed(); (got == "") != (want == "") || !strings.Contains(got, want) {
 				t.Errorf("the checks report %q, want %q", got, want)

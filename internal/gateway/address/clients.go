@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (
@@ -35,7 +36,7 @@ func (r *roll) read(ctx context.Context) []state.AddressClient {
 			break
 		}
 		r.complain(ctx, err)
-		pause(ctx, againAfter)
+		clock.Sleep(ctx, clock.Real, againAfter)
 	}
 	return r.said
 }
@@ -56,7 +57,7 @@ func (r *roll) keep(ctx context.Context) {
 			r.mu.Unlock()
 			r.write(ctx, now)
 		}
-		pause(ctx, listApart*time.Duration(1+len(r.said)/state.AddressClientsMax))
+		clock.Sleep(ctx, clock.Real, listApart*time.Duration(1+len(r.said)/state.AddressClientsMax))
 		select {
 		case <-came:
 		case <-tick.C:

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // masters are those of a cluster whose gateways are killed and cut off: they keep documents
@@ -111,7 +112,7 @@ func (m *masters) tend(ctx context.Context) {
 			m.queue[name] = waiting
 		}
 		m.mu.Unlock()
-		pause(ctx, 5*time.Millisecond)
+		clock.Sleep(ctx, clock.Real, 5*time.Millisecond)
 	}
 }
 
@@ -162,13 +163,13 @@ func (n *node) Lock(ctx context.Context, name string) (Lock, error) {
 		if granted {
 			go func() {
 				for h.LeaseLeft() > 0 {
-					pause(context.Background(), 10*time.Millisecond)
+					clock.Sleep(context.Background(), clock.Real, 10*time.Millisecond)
 				}
 				close(h.lost)
 			}()
 			return h, nil
 		}
-		pause(ctx, 5*time.Millisecond)
+		clock.Sleep(ctx, clock.Real, 5*time.Millisecond)
 	}
 }
 
@@ -186,7 +187,7 @@ func (h *held) LeaseLeft() time.Duration {
 func (h *held) Unlock(context.Context) error {
 	go func() { // as soon as a master answers
 		for h.ok(context.Background()) != nil && h.LeaseLeft() > -leaseTime {
-			pause(context.Background(), 10*time.Millisecond)
+			clock.Sleep(context.Background(), clock.Real, 10*time.Millisecond)
 		}
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -230,7 +231,7 @@ func (n *node) Vacant(a *admin.Address, enough func() bool) (string, error) {
 		if who != "" || enough() {
 			return who, nil
 		}
-		pause(context.Background(), probeEvery)
+		clock.Sleep(context.Background(), clock.Real, probeEvery)
 	}
 	return "", nil
 }
@@ -324,10 +325,10 @@ func suffer(t *testing.T, seed uint64) {
 		}
 		m.mu.Unlock()
 		what := fmt.Sprintf("seed %d, step %d: fault %d of %s", seed, step, fault, n.name)
-		pause(context.Background(), time.Duration(rng.IntN(9000))*time.Millisecond)
+		clock.Sleep(context.Background(), clock.Real, time.Duration(rng.IntN(9000))*time.Millisecond)
 		settled := rng.IntN(2) == 0
 		if settled {
-			pause(context.Background(), 12*time.Second)
+			clock.Sleep(context.Background(), clock.Real, 12*time.Second)
 			m.check(t, what)
 		}
 		if fault == 3 {
@@ -348,7 +349,7 @@ func suffer(t *testing.T, seed uint64) {
 			n.start()
 		}
 		if settled {
-			pause(context.Background(), 12*time.Second)
+			clock.Sleep(context.Background(), clock.Real, 12*time.Second)
 			m.check(t, what+" is over")
 		}
 	}
@@ -357,7 +358,7 @@ func suffer(t *testing.T, seed uint64) {
 			t.Error(err)
 		}
 	}
-	pause(context.Background(), leaseTime)
+	clock.Sleep(context.Background(), clock.Real, leaseTime)
 }
 
 // check wants every address to be at one machine.

@@ -21,6 +21,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // When a process is killed its addresses would stay until their lifetimes end, seconds after
@@ -223,7 +224,7 @@ func tickleStranded(stranded map[netip.Addr][]state.AddressClient) (err error) {
 		return nil
 	}
 	for range guardTickles {
-		pause(context.Background(), guardTickleApart)
+		clock.Sleep(context.Background(), clock.Real, guardTickleApart)
 		for addr, all := range stranded {
 			err = errors.Join(err, tickle(addr, all))
 		}

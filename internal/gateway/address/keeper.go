@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -185,7 +186,7 @@ func (k *keeper) release() {
 	}
 	if err := k.machine.Drop(&k.a); err != nil {
 		k.conf.Logger.Warn("cannot remove a floating address from its interface; waiting for the address to expire", "address", k.a.Net, "err", err)
-		pause(context.Background(), time.Until(k.until)+removedAfter)
+		clock.Sleep(context.Background(), clock.Real, time.Until(k.until)+removedAfter)
 	}
 	now, err := k.machine.Clients(&k.a)
 	k.guard.each(addr, abandon)

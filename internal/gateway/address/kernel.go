@@ -16,6 +16,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address/neighbour"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (
@@ -225,7 +226,7 @@ func (k *kernel) Announce(a *admin.Address) error {
 	defer discard(l)
 	var r routes
 	defer r.close()
-	for began := time.Now(); time.Since(began) < usableWithin; pause(context.Background(), time.Millisecond) {
+	for began := time.Now(); time.Since(began) < usableWithin; clock.Sleep(context.Background(), clock.Real, time.Millisecond) {
 		if there, err := r.local(a.Net.Addr()); err != nil {
 			return err
 		} else if there {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/program"
 )
 
@@ -92,7 +93,7 @@ func TestAGatewayThatStartsBrokenSaysSoAtOnce(t *testing.T) {
 		if err := n.PutDocuments(t.Context(), ashlar.Document{Name: "address/192.0.2.1", Value: []byte(`{"address":"192.0.2.1/24"}`)}); err != nil {
 			t.Error(err)
 		}
-		pause(t.Context(), time.Duration(serviceTiming.fall)*serviceTiming.interval)
+		clock.Sleep(t.Context(), clock.Real, time.Duration(serviceTiming.fall)*serviceTiming.interval)
 		if s.checks.failed() == "" || s.services.failed() == "" {
 			t.Errorf("its programs say %q, its services %q", s.checks.failed(), s.services.failed())
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (
@@ -69,7 +70,7 @@ func (s *seat) run(ctx context.Context) {
 		changed := s.next()
 		l, err := s.conf.Cluster.Lock(ctx, s.a.Lock())
 		if err != nil {
-			pause(ctx, againAfter)
+			clock.Sleep(ctx, clock.Real, againAfter)
 			continue
 		}
 		if s.mine(&s.a) {
@@ -144,7 +145,7 @@ func (s *seat) cause(l Lock) string {
 
 // vacate waits until nobody answers for the address any more.
 func (s *seat) vacate(ctx context.Context) bool {
-	for began := time.Now(); ctx.Err() == nil; pause(ctx, probeEvery) {
+	for began := time.Now(); ctx.Err() == nil; clock.Sleep(ctx, clock.Real, probeEvery) {
 		who, err := s.machine.Vacant(&s.a, func() bool { return s.wasReleased(s.a.Net.Addr()) })
 		switch {
 		case err != nil:
@@ -158,13 +159,4 @@ func (s *seat) vacate(ctx context.Context) bool {
 		}
 	}
 	return false
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // The lease of a test's cluster, and how much later its end is acted upon.
@@ -54,12 +55,12 @@ func (c *fakeCluster) LeaseLeft() time.Duration {
 }
 
 func (c *fakeCluster) Lock(ctx context.Context, _ string) (Lock, error) {
-	pause(ctx, time.Millisecond) // the gateway's own document is written meanwhile
+	clock.Sleep(ctx, clock.Real, time.Millisecond) // the gateway's own document is written meanwhile
 	c.grants.Add(1)
 	l := fakeLock{c, make(chan struct{})}
 	go func() {
 		for c.LeaseLeft() > 0 && ctx.Err() == nil {
-			pause(ctx, renewEvery)
+			clock.Sleep(ctx, clock.Real, renewEvery)
 		}
 		close(l.lost)
 	}()
@@ -89,7 +90,7 @@ func (m *fakeMachine) Keep(_ *admin.Address, seconds int) error {
 	sleep := m.sleep
 	m.sleep = 0
 	m.mu.Unlock()
-	pause(context.Background(), sleep) // without the mutex, for which no other may wait meanwhile
+	clock.Sleep(context.Background(), clock.Real, sleep) // without the mutex, for which no other may wait meanwhile
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.until = time.Now().Add(time.Duration(seconds)*time.Second + removedAfter)
@@ -115,7 +116,7 @@ func begin(t *testing.T) (*Service, *fakeCluster, *fakeMachine) {
 	t.Helper()
 	s, c, m := start(t, func(*fakeCluster) bool { return true })
 	for m.there().IsZero() {
-		pause(context.Background(), renewEvery)
+		clock.Sleep(context.Background(), clock.Real, renewEvery)
 	}
 	return s, c, m
 }
@@ -143,7 +144,7 @@ func TestAnAddressIsTakenOnceTheGatewaysAreKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		known := time.Now().Add(5 * time.Second)
 		s, _, m := start(t, func(c *fakeCluster) bool { return c.grants.Load() == 0 || time.Now().After(known) })
-		pause(context.Background(), time.Until(known)+time.Second)
+		clock.Sleep(context.Background(), clock.Real, time.Until(known)+time.Second)
 		if m.there().IsZero() {
 			t.Error("the address was not taken")
 		}
@@ -158,7 +159,7 @@ func TestAnAddressIsGoneBeforeAnotherMayHaveIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c, m := begin(t)
 		for range 200 { // as seen from every moment between two renewals
-			pause(context.Background(), 7*time.Millisecond)
+			clock.Sleep(context.Background(), clock.Real, 7*time.Millisecond)
 			if over := time.Now().Truncate(renewsEach).Add(leaseTime + graceTime); m.there().After(over) {
 				t.Fatalf("it may be there %v too long", m.there().Sub(over))
 			}
@@ -169,7 +170,7 @@ func TestAnAddressIsGoneBeforeAnotherMayHaveIt(t *testing.T) {
 		c.mu.Lock()
 		c.cut = time.Now()
 		c.mu.Unlock()
-		pause(context.Background(), leaseTime)
+		clock.Sleep(context.Background(), clock.Real, leaseTime)
 		if !m.there().IsZero() {
 			t.Error("it was not removed with the lease")
 		}
@@ -207,7 +208,7 @@ func TestAGatewaySaysWhyItsAddressExpired(t *testing.T) {
 					}
 					return nodes["n1"].Lapsed
 				}
-				if pause(t.Context(), time.Minute); len(lapses()) > 0 {
+				if clock.Sleep(t.Context(), clock.Real, time.Minute); len(lapses()) > 0 {
 					t.Fatalf("a gateway that is never late reports %v", lapses())
 				}
 				m.mu.Lock()
@@ -216,11 +217,11 @@ func TestAGatewaySaysWhyItsAddressExpired(t *testing.T) {
 				c.mu.Lock()
 				c.cut = time.Now()
 				c.mu.Unlock()
-				pause(t.Context(), x.cutOff)
+				clock.Sleep(t.Context(), clock.Real, x.cutOff)
 				c.mu.Lock()
 				c.cut = time.Time{}
 				c.mu.Unlock()
-				pause(t.Context(), time.Minute)
+				clock.Sleep(t.Context(), clock.Real, time.Minute)
 				got := lapses()[netip.MustParseAddr("192.0.2.1")]
 				if got.Turn != 1 || (time.Duration(got.Stalled)*time.Millisecond).Round(time.Second) != x.stall {
 					t.Errorf("the gateway reports %+v", got)

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (
@@ -190,7 +191,7 @@ func (s *Service) follow(ctx context.Context) {
 		}
 		if err != nil && ctx.Err() == nil {
 			s.conf.Logger.Warn("cannot read the floating address configuration from the masters; retrying", "err", err, "revision", revision)
-			pause(ctx, againAfter)
+			clock.Sleep(ctx, clock.Real, againAfter)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -59,7 +60,7 @@ func TestTheLastAddressIsGivenUpInWriting(t *testing.T) {
 			return len(all.Nodes["n1"].Has)
 		}
 		for has() == 0 {
-			pause(context.Background(), renewEvery)
+			clock.Sleep(context.Background(), clock.Real, renewEvery)
 		}
 		docs, _, err := c.Documents(t.Context(), "address/")
 		if err != nil || len(docs) != 1 {
@@ -70,7 +71,7 @@ func TestTheLastAddressIsGivenUpInWriting(t *testing.T) {
 			t.Fatal(err)
 		}
 		for end := time.Now().Add(time.Minute); has() > 0 && time.Now().Before(end); {
-			pause(context.Background(), renewEvery)
+			clock.Sleep(context.Background(), clock.Real, renewEvery)
 		}
 		if has() > 0 {
 			t.Error("it says that it has the address")

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
@@ -73,10 +74,7 @@ func Run(ctx context.Context, conf Config) {
 	for ctx.Err() == nil {
 		if err := s.follow(ctx); err != nil {
 			s.complain(ctx, err)
-			select {
-			case <-time.After(lookEvery):
-			case <-ctx.Done():
-			}
+			clock.Sleep(ctx, clock.Real, lookEvery)
 		}
 	}
 }

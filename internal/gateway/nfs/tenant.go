@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -55,10 +56,7 @@ func (c *request) leave() oncrpc.Status {
 		return oncrpc.Success
 	}
 	if !c.s.host.HasAddress(c.call.Conn.Local.Addr()) {
-		select {
-		case <-time.After(farewell):
-		case <-c.ctx.Done():
-		}
+		clock.Sleep(c.ctx, clock.Real, farewell)
 	}
 	return oncrpc.HangUp
 }

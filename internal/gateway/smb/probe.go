@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/diag"
 )
 
@@ -31,10 +32,8 @@ func await(ctx context.Context, hopeless func() error, answers func(context.Cont
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real, awaitEvery) {
 			return err
-		case <-time.After(awaitEvery):
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // smbd loads its VFS modules and uses most of its databases only when a client opens a share. The gateway
@@ -83,9 +85,7 @@ func (p *shareProbe) run(ctx context.Context) {
 		if failed {
 			pause = probeEvery
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real, pause) {
 			return
 		}
 		attempt, cancel := context.WithTimeout(ctx, shareProbeMax)

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (
@@ -145,10 +146,7 @@ func (s *Service) backOff(ctx context.Context, err error) {
 		return
 	}
 	s.log.Warn("cannot exchange SMB configuration or status with the masters; retrying", "err", err)
-	select {
-	case <-time.After(againAfter):
-	case <-ctx.Done():
-	}
+	clock.Sleep(ctx, clock.Real, againAfter)
 }
 
 // say notes how the head fares.

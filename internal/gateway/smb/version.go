@@ -11,9 +11,9 @@ import (
 	"os/exec"
 	"regexp"
 	"sync/atomic"
-	"time"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // Two versions of Samba cannot run in one CTDB cluster. A second version of smbd blocks for a minute and then
@@ -115,10 +115,7 @@ func (c *versionClaim) lockAgain(ctx context.Context, cluster Cluster, version s
 		if err == nil {
 			return l
 		}
-		select {
-		case <-time.After(againAfter):
-		case <-ctx.Done():
-		}
+		clock.Sleep(ctx, clock.Real, againAfter)
 	}
 	return nil
 }

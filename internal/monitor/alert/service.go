@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -122,10 +123,7 @@ func (s *Service) watch(ctx context.Context) {
 			s.rouse()
 			continue
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-		}
+		clock.Sleep(ctx, clock.Real, time.Second)
 	}
 }
 
@@ -180,10 +178,7 @@ func (s *Service) lead(life context.Context) error {
 func whileLeading(ctx context.Context, cancel func(), c Cluster) {
 	defer cancel()
 	for ctx.Err() == nil && c.Leads() {
-		select {
-		case <-time.After(time.Second / 4):
-		case <-ctx.Done():
-		}
+		clock.Sleep(ctx, clock.Real, time.Second/4)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -63,7 +64,7 @@ func Run(ctx context.Context, c Config) {
 
 func (w *watcher) run(ctx context.Context) {
 	watched := map[string]bool{}
-	for ; ctx.Err() == nil; pause(ctx, discoverEvery) {
+	for ; ctx.Err() == nil; clock.Sleep(ctx, clock.Real, discoverEvery) {
 		for _, d := range w.Disks() {
 			if d.ID == 0 || d.Failed || watched[d.UUID] {
 				continue
@@ -92,7 +93,7 @@ func (w *watcher) watch(ctx context.Context, d chunkserver.OpenDisk) {
 			w.retry(ctx, func(ctx context.Context) error { return w.publish(ctx, d, readings) })
 		}
 		for due := time.Now().Add(examineEvery); ctx.Err() == nil && time.Now().Before(due) && w.inService(d) == inService; {
-			pause(ctx, checkEvery)
+			clock.Sleep(ctx, clock.Real, checkEvery)
 		}
 	}
 }
@@ -208,7 +209,7 @@ func (w *watcher) prune(ctx context.Context) error {
 
 // retry calls update until it succeeds or ctx ends.
 func (w *watcher) retry(ctx context.Context, update func(context.Context) error) {
-	for ; ctx.Err() == nil; pause(ctx, callTimeout) {
+	for ; ctx.Err() == nil; clock.Sleep(ctx, clock.Real, callTimeout) {
 		call, cancel := context.WithTimeout(ctx, callTimeout)
 		err := update(call)
 		cancel()
@@ -216,13 +217,5 @@ func (w *watcher) retry(ctx context.Context, update func(context.Context) error)
 			return
 		}
 		w.Logger.Debug("cannot update the records of this node's drives; retrying", "err", err)
-	}
-}
-
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }

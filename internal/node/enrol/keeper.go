@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -102,10 +103,7 @@ func (k *Keeper) persevere(ctx context.Context, f func(context.Context) error) {
 			said = err.Error()
 			k.conf.Logger.Warn("cannot update the node's certificate or trust settings; retrying", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryEvery):
-		}
+		clock.Sleep(ctx, clock.Real, retryEvery)
 	}
 }
 

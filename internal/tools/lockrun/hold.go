@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (
@@ -140,10 +141,7 @@ func (h *holder) watchWanted(ctx context.Context) {
 			said.held, said.wanted = held, wanted
 			h.emit(Event{Event: "wanted", Mode: wanted.String()})
 		}
-		select { // Wanted returns at once while the waiter is still there
-		case <-time.After(wantedEvery):
-		case <-ctx.Done():
-		}
+		clock.Sleep(ctx, clock.Real, wantedEvery) // Wanted returns at once while the waiter is still there
 	}
 }
 

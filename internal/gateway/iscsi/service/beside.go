@@ -134,7 +134,7 @@ func (i *image) stopReading(ctx context.Context, name string, until clock.Time) 
 	actx, cancel := context.WithTimeout(ctx, left())
 	defer cancel()
 	if i.s.conf.Cluster.Ask(actx, i.s.fleet.addr(name), &wire.ReadNoMore{}, &wire.Empty{}) != nil {
-		pause(ctx, left())
+		clock.Sleep(ctx, clock.Real, left())
 	}
 }
 

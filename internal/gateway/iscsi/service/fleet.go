@@ -128,7 +128,7 @@ func (f *fleet) follow(ctx context.Context, prefix string, revision uint64, read
 			revision, err = read(ctx)
 		}
 		if err != nil {
-			pause(ctx, againAfter)
+			clock.Sleep(ctx, clock.Real, againAfter)
 		}
 	}
 }

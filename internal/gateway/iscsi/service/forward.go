@@ -65,7 +65,7 @@ func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 	for end := time.Now().Add(holdMax); ; {
 		next := f.next()
 		if r.i.own.Load() != nil {
-			pause(ctx, time.Millisecond) // the unit is just being told
+			clock.Sleep(ctx, clock.Real, time.Millisecond) // the unit is just being told
 			return nil, scsi.ErrMoved
 		}
 		// The pass was there before it is known that this life goes on. So a command
@@ -127,7 +127,7 @@ func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 func (r *route) awaitLimits(ctx context.Context, m *wire.Forward, left time.Duration) {
 	for left > iscsi.RecheckInterval {
 		due := time.Now().Add(left)
-		if pause(ctx, iscsi.RecheckInterval); ctx.Err() != nil || r.i.own.Load() != nil {
+		if clock.Sleep(ctx, clock.Real, iscsi.RecheckInterval); ctx.Err() != nil || r.i.own.Load() != nil {
 			return
 		}
 		backlog, ok := r.askBacklog(ctx, m)
@@ -135,7 +135,7 @@ func (r *route) awaitLimits(ctx context.Context, m *wire.Forward, left time.Dura
 			left = min(left, backlog)
 		}
 	}
-	pause(ctx, left)
+	clock.Sleep(ctx, clock.Real, left)
 }
 
 // askBacklog asks the owner how long a new command like m would wait.

@@ -85,17 +85,8 @@ func (g *Gateway) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := g.live(ctx); err != nil && ctx.Err() == nil {
 			g.conf.Logger.Warn("the iSCSI service failed and is restarting", "err", err)
-			pause(ctx, againAfter)
+			clock.Sleep(ctx, clock.Real, againAfter)
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 
@@ -246,7 +237,7 @@ func (g *Gateway) leave(ctx context.Context, s *serving) {
 	hctx, cancel := context.WithTimeout(ctx, handOverMax)
 	defer cancel()
 	for hctx.Err() == nil && s.hasImages() && len(s.fleet.others()) > 0 {
-		pause(hctx, lookAgain)
+		clock.Sleep(hctx, clock.Real, lookAgain)
 	}
 	lctx, done := context.WithTimeout(ctx, logoutMax)
 	defer done()

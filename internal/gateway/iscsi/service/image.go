@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // image is what units are made of. One gateway has it, and opens it; the others
@@ -95,7 +96,7 @@ func (i *image) keep(ctx context.Context) {
 		case done := <-i.yields:
 			err := i.yield(ctx)
 			if done <- err; err == nil {
-				pause(ctx, yieldFor)
+				clock.Sleep(ctx, clock.Real, yieldFor)
 			}
 		case <-again.C:
 			i.follow(ctx)

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // keeper keeps the state of a logical unit in a document: it implements
@@ -164,7 +165,7 @@ func (s *serving) followDrives(ctx context.Context) {
 			}
 		}
 		if err != nil {
-			pause(ctx, againAfter)
+			clock.Sleep(ctx, clock.Real, againAfter)
 			continue
 		}
 		revision = at

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // portals are the addresses at which a server listens. One that can not be had is
@@ -140,7 +141,7 @@ func (p *portals) serve(ctx context.Context, addr string, o *portal, first chan 
 			said = true
 			p.log.Warn("cannot listen on an iSCSI portal; retrying", "addr", addr, "err", err)
 		}
-		pause(ctx, againAfter)
+		clock.Sleep(ctx, clock.Real, againAfter)
 	}
 	if first != nil {
 		close(first)

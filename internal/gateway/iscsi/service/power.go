@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -44,7 +45,7 @@ func (g *Gateway) powerOn(ctx context.Context) (next func(), err error) {
 			return next, nil
 		}
 		next()
-		pause(ctx, lookAgain)
+		clock.Sleep(ctx, clock.Real, lookAgain)
 		if err == nil && ctx.Err() != nil {
 			err = ashlar.E("start gateway", ashlar.Timeout, g.conf.Name, errors.New("timed out while checking whether any other gateway is still running"))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -64,7 +65,7 @@ func (p *published) watch(ctx context.Context, c Cluster) {
 	for revision := uint64(0); ctx.Err() == nil; {
 		changed, err := c.WatchDocumentNames(ctx, wire.ImageTargetDocuments, revision)
 		if err != nil {
-			pause(ctx, againAfter)
+			clock.Sleep(ctx, clock.Real, againAfter)
 			continue
 		}
 		revision = changed.Revision
@@ -94,7 +95,7 @@ func (p *published) awaitClosed() {
 		if left == 0 {
 			return
 		}
-		pause(ctx, lookAgain)
+		clock.Sleep(ctx, clock.Real, lookAgain)
 	}
 }
 

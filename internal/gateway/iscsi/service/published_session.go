@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // imageSession is one iSCSI session of a published image.
@@ -115,7 +116,7 @@ func (x *imageSession) awaitRevocation(ctx context.Context) {
 			x.s.conf.Logger.Info("closing an iSCSI session because its image was unpublished", "image", x.publication.Image, "initiator", x.publication.Initiator)
 			return
 		} else if err != nil {
-			pause(ctx, againAfter)
+			clock.Sleep(ctx, clock.Real, againAfter)
 			x.notify()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // two are two gateways of one image, and an initiator at each.
@@ -519,7 +520,7 @@ func TestWhatALostOwnerMayHaveDoneIsNotRepeated(t *testing.T) {
 		m.fenced.Store(true)
 		close(m.lost)
 		for i.own.Load() != nil {
-			pause(t.Context(), time.Millisecond)
+			clock.Sleep(t.Context(), clock.Real, time.Millisecond)
 		}
 	}
 	m.written.Store(&lose)

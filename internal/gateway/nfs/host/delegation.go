@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -51,7 +52,7 @@ func (h *Host) WatchRecalls(ctx context.Context, recall func(t *Tenant, key uint
 			}
 		}
 		if err != nil {
-			sleep(ctx, failPause/2)
+			clock.Sleep(ctx, clock.Real, failPause/2)
 		}
 	}
 }

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/fair"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
@@ -117,7 +118,7 @@ func (h *Host) Epoch() uint64 { return h.epoch.Load() }
 // term returns the present one, once its lease holds (I-6).
 func (h *Host) term(ctx context.Context) (*term, error) {
 	for h.masters.LeaseLeft() <= 0 {
-		if !sleep(ctx, 4*pause) {
+		if !clock.Sleep(ctx, clock.Real, 4*pause) {
 			return nil, ErrMoved
 		}
 	}
@@ -212,7 +213,7 @@ func (h *Host) watch(m *term) {
 	for m.ctx.Err() == nil {
 		var r wire.Wanted
 		if err := h.ask(m.ctx, m, &wire.WatchTenants{Known: wire.Wanted{Turns: known}}, &r); err != nil {
-			sleep(m.ctx, failPause)
+			clock.Sleep(m.ctx, clock.Real, failPause)
 			continue
 		}
 		known = nil
@@ -225,7 +226,7 @@ func (h *Host) watch(m *term) {
 		}
 		h.mu.Unlock()
 		if len(known) < len(r.Turns) { // one is being taken, or was just left
-			sleep(m.ctx, pause)
+			clock.Sleep(m.ctx, clock.Real, pause)
 		}
 	}
 }

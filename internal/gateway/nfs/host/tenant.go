@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -212,6 +213,6 @@ func (t *Tenant) leave(why reason) {
 		if errors.Is(err, ashlar.Busy) { // they are opened again where they are used, if they can be
 			t.forgetUnlogged()
 		}
-		sleep(ctx, failPause)
+		clock.Sleep(ctx, clock.Real, failPause)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -36,7 +37,7 @@ func (t *Tenant) Sure() bool { return t.h.masters.LeaseLeft() > 0 && !background
 // Fetch waits until who.At is this machine's, and takes the tenants there whose names begin with who.Name.
 func (h *Host) Fetch(ctx context.Context, who Who) error {
 	for !h.HasAddress(who.At) {
-		if !sleep(ctx, 20*pause) {
+		if !clock.Sleep(ctx, clock.Real, 20*pause) {
 			return ctx.Err()
 		}
 	}

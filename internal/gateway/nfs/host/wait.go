@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"time"
 )
 
 // gate lets in as many at a time as it has room for.
@@ -34,5 +33,3 @@ func await[T any](ctx context.Context, ch <-chan T) bool {
 		return false
 	}
 }
-
-func sleep(ctx context.Context, d time.Duration) bool { return await(ctx, time.After(d)) }

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (
@@ -206,10 +208,6 @@ func closed(c <-chan struct{}) bool {
 }
 
 func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	clock.Sleep(ctx, clock.Real, d)
+	return ctx.Err()
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/s3"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/lifecycle"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/volume/bucket"
 )
@@ -170,10 +171,7 @@ func (s *Service) follow(ctx context.Context, prefix string, note func([]ashlar.
 		}
 		if err != nil && ctx.Err() == nil {
 			s.conf.Logger.Warn("s3: cannot read the configuration from the masters; retrying", "records", prefix, "err", err)
-			select {
-			case <-time.After(retryInterval):
-			case <-ctx.Done():
-			}
+			clock.Sleep(ctx, clock.Real, retryInterval)
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -258,9 +259,7 @@ func (n *Nodes) SetDisabled(ctx context.Context, number string, disabled bool) e
 		if err != nil || !hasAddress(all, o.Name) {
 			return err
 		}
-		select {
-		case <-time.After(disablePoll):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real, disablePoll) {
 			return cmderr.Hintf(ashlar.E("disable", ashlar.Timeout, o.Name, errors.New("the gateway has not confirmed that it released its floating addresses")),
 				"run `ashlar address list` to see which gateways hold them")
 		}
