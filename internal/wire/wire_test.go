@@ -2,13 +2,15 @@ package wire
 
 import (
 	"bytes"
+	"hash/crc32"
 	"net/netip"
 	"reflect"
 	"testing"
 	"time"
 )
 
-// fill sets every settable field of v to something that is not its zero.
+// fill sets every settable field of v to something that is not its zero. A field's value depends on its
+// name, and not on its position.
 func fill(v reflect.Value, n *uint64, depth int) {
 	*n++
 	if v.Type() == reflect.TypeFor[netip.Prefix]() {
@@ -26,7 +28,8 @@ func fill(v reflect.Value, n *uint64, depth int) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fill(v.Field(i), n, depth)
+			seed := uint64(crc32.Update(uint32(*n), crc32.IEEETable, []byte(v.Type().Field(i).Name)))
+			fill(v.Field(i), &seed, depth)
 		}
 		if v.Type() == reflect.TypeFor[Holder]() { // these are not sent
 			v.FieldByName("Authority").SetZero()
@@ -51,7 +54,7 @@ func fill(v reflect.Value, n *uint64, depth int) {
 	case reflect.Int64:
 		v.SetInt(int64(*n))
 	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		v.SetUint(*n % 251)
+		v.SetUint(1 + *n%250)
 		if v.Type() == reflect.TypeFor[LeaseMode]() {
 			v.SetUint(*n % 3)
 		}
