@@ -1,7 +1,7 @@
 // Package cli is the command line of Ashlar. It assembles the command tree and runs one command line.
 //
-// Each package below it whose name ends in "cmd" has one group of commands. Package command has what
-// all commands share, and package forms offers the commands in the web console.
+// Each package below it whose name ends in "cmd" has one group of commands. Package command has the
+// parts that all commands share, and package forms offers the commands in the web console.
 //
 // A command has an options struct, a constructor with its help, and a run function that takes a
 // context, the invocation, the options and the arguments.
@@ -55,8 +55,7 @@ func Run(release string) int {
 	return Main(ctx, os.Args, command.Stdio{In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
 }
 
-// Main runs one command line and returns its exit status. A context that is
-// canceled stops the command in order.
+// Main runs one command line and returns its exit status. Canceling the context stops the command cleanly.
 func Main(ctx context.Context, args []string, std command.Stdio) int {
 	inv := command.NewInvocation(std)
 	inv.Args = args

@@ -40,13 +40,12 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// stories is where the scripts are: a file for each command, its good path
-// and its refusals.
-const stories = "../../test/script"
+// scriptDir has the script tests. Each file tests the results and the refusals of one command.
+const scriptDir = "../../test/script"
 
-// TestStoriesWithoutACluster runs the scripts that need none.
-func TestStoriesWithoutACluster(t *testing.T) {
-	p := params(filepath.Join(stories, "alone"))
+// TestScriptsWithoutACluster runs the scripts that need none.
+func TestScriptsWithoutACluster(t *testing.T) {
+	p := params(filepath.Join(scriptDir, "alone"))
 	p.Setup = func(e *testscript.Env) error {
 		sample, err := filepath.Abs("../backup/repository/testdata/version1")
 		e.Setenv("BACKUP_SAMPLE", sample)
@@ -55,14 +54,14 @@ func TestStoriesWithoutACluster(t *testing.T) {
 	testscript.Run(t, p)
 }
 
-// TestStoriesOfACluster runs every other script against one local cluster of
+// TestScriptsWithACluster runs every other script against one local cluster of
 // three nodes, named by ASHLAR_CLUSTER. DEV is its directory, MASTERS its
 // addresses, PORTAL where its gateway serves iSCSI. UID and GID identify
 // the user who runs the test.
-func TestStoriesOfACluster(t *testing.T) {
+func TestScriptsWithACluster(t *testing.T) {
 	dir := t.TempDir()
 	masters, portal := startShared(t, dir)
-	p := params(filepath.Join(stories, "cluster"))
+	p := params(filepath.Join(scriptDir, "cluster"))
 	p.Setup = func(e *testscript.Env) error {
 		e.Setenv("ASHLAR_CLUSTER", filepath.Join(dir, "client.toml"))
 		e.Setenv("DEV", dir)

@@ -289,7 +289,7 @@ func TestStressRepeatsOnlyNewAndChangedTests(t *testing.T) {
 		t.Errorf("got %+v, %v, want only a failure of TestChanged", results, err)
 	}
 	writeFile(t, "test/script/cluster/fs.txtar", "")
-	want := map[string][]string{".": {"^TestChanged$", "^TestNew$"}, "internal/cli": {"^TestStoriesOfACluster$/^all$/^fs$"}}
+	want := map[string][]string{".": {"^TestChanged$", "^TestNew$"}, "internal/cli": {"^TestScriptsWithACluster$/^all$/^fs$"}}
 	if got, err := changedTests("HEAD"); err != nil || !maps.EqualFunc(got, want, slices.Equal) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}

@@ -27,7 +27,7 @@ var (
 const mountedTests = "^Test(CoherenceOutlivesLeaderAndMount|LocksOutliveTheLeaderAndNotTheirMount)$"
 
 // clusterScripts is the test that runs the command scripts against real clusters.
-const clusterScripts = "^TestStoriesOfACluster$"
+const clusterScripts = "^TestScriptsWithACluster$"
 
 // siteRestoreTest is the test of package protocols that CI does not run.
 const siteRestoreTest = "IsRestoredFromItsBackup"
@@ -121,7 +121,7 @@ var fullStages = []stage{
 	},
 	{
 		name: "exhaustive", subject: "all cases of the package tests of which make test runs a sample", budget: 7 * time.Minute,
-		packages: "./...", flags: "-parallel=4 -skip=^TestStories", env: fewerCollections,
+		packages: "./...", flags: "-parallel=4 -skip=^TestScriptsWith", env: fewerCollections,
 	},
 	{
 		name: "portable", subject: "the client's code for macOS and Windows, on Linux", budget: time.Minute,
@@ -387,7 +387,7 @@ var benchmarkStages = []stage{
 func raceStage(part, packages string) stage {
 	return stage{
 		name: "race-" + part, subject: "a part of the package tests under the race detector", budget: 12 * time.Minute,
-		packages: packages, flags: "-race -parallel=4", short: "-short -skip=^TestStories|^TestMemoryDoesNotGrow", env: "CGO_ENABLED=1 " + fewerCollections,
+		packages: packages, flags: "-race -parallel=4", short: "-short -skip=^TestScriptsWith|^TestMemoryDoesNotGrow", env: "CGO_ENABLED=1 " + fewerCollections,
 		exclusive: true, areas: map[string]string{"race": ""},
 	}
 }

@@ -20,8 +20,8 @@ const stressTime = 5 * time.Minute
 
 // scriptTests names the test of internal/cli that runs each directory of command scripts.
 var scriptTests = map[string]string{
-	"test/script/alone":   "^TestStoriesWithoutACluster$",
-	"test/script/cluster": "^TestStoriesOfACluster$/^all$",
+	"test/script/alone":   "^TestScriptsWithoutACluster$",
+	"test/script/cluster": "^TestScriptsWithACluster$/^all$",
 }
 
 var testNameRE = regexp.MustCompile(`^(Test|Fuzz)([^a-z]|$)`)

@@ -100,7 +100,7 @@ func checkSpecs(t *testing.T, f *file, d *ast.GenDecl) {
 var (
 	// testRE finds tests that a document names; "TestLocks…" stands for several.
 	testRE  = regexp.MustCompile(`\bTest[A-Z][A-Za-z0-9]*…?`)
-	storyRE = regexp.MustCompile(`[a-z_]+\.txtar`)
+	scriptRE = regexp.MustCompile(`[a-z_]+\.txtar`)
 )
 
 // A document that says which test shows something is believed only if there is one.
@@ -126,7 +126,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 		}
 	})
 	documents(t, func(name, text string) {
-		for _, named := range append(testRE.FindAllString(text, -1), storyRE.FindAllString(text, -1)...) {
+		for _, named := range append(testRE.FindAllString(text, -1), scriptRE.FindAllString(text, -1)...) {
 			if !there[named] && !strings.HasSuffix(named, "…") {
 				t.Errorf("%s names %s, which is not there", name, named)
 			}

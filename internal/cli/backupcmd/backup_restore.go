@@ -182,7 +182,7 @@ func restoreStreamOver(ctx context.Context, inv *command.Invocation, src stream.
 	if err != nil {
 		return err
 	}
-	result, err := writeStream(ctx, inv, src, p.Beside.Text, false, stream.RestoreOptions{})
+	result, err := writeStream(ctx, inv, src, p.Staging.Text, false, stream.RestoreOptions{})
 	if err == nil {
 		if err := p.Finish(ctx, true); err != nil {
 			return err

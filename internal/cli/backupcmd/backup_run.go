@@ -27,9 +27,9 @@ backup lacks unreadable data, or if the verification has to skip an archive.` + 
 		Example: `  ashlar backup run nightly
   ashlar backup run nightly --verify`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteBackupJobs(inv),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(conn *admin.Conn) error { return o.run(c.Context(), inv, conn, a[0]) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, a []string) error {
+			return o.run(ctx, inv, conn, a[0])
+		}),
 	}
 	f := c.Flags()
 	f.BoolVar(&o.full, "full", false, "take a full backup, which depends on no earlier one")

@@ -40,14 +40,12 @@ LAST is the time of the snapshot in the newest backup. STATE is one of:
 		Example: `  ashlar backup status
   ashlar backup status nightly -json`,
 		Args: command.Args(0, 1), ValidArgsFunction: CompleteBackupJobs(inv),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(conn *admin.Conn) error {
-				if len(a) == 1 && !onlyUncovered {
-					return showBackupJob(c.Context(), inv, conn, a[0])
-				}
-				return showBackupJobs(c.Context(), inv, conn, onlyUncovered)
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, a []string) error {
+			if len(a) == 1 && !onlyUncovered {
+				return showBackupJob(ctx, inv, conn, a[0])
+			}
+			return showBackupJobs(ctx, inv, conn, onlyUncovered)
+		}),
 	}
 	c.Flags().BoolVar(&onlyUncovered, "uncovered", false, "list the volumes and images that no job backs up")
 	return c
@@ -225,7 +223,7 @@ func showBackupJob(ctx context.Context, inv *command.Invocation, a *admin.Conn, 
 	return nil
 }
 
-// backupNotes says why a backup is kept, and what hinders its restore.
+// backupNotes describes why a backup is kept, and the obstacles to its restore.
 func backupNotes(keptAs string, archived, lacksData bool) string {
 	if archived {
 		keptAs += ", archived"
@@ -293,18 +291,11 @@ func warnOfArchive(inv *command.Invocation, name string, s *job.State) {
 
 // CompleteBackupJobs offers the names of the backup jobs.
 func CompleteBackupJobs(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, a []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-		defer cancel()
-		if len(a) == 0 {
-			_ = inv.Admin(func(a *admin.Conn) error { // without an answer there is nothing to offer
-				all, err := job.List(ctx, a, time.Now())
-				for _, s := range all {
-					names = append(names, s.Name)
-				}
-				return err
-			})
+	return inv.CompleteFirst(func(ctx context.Context, conn *admin.Conn) (names []string, err error) {
+		all, err := job.List(ctx, conn, time.Now())
+		for _, s := range all {
+			names = append(names, s.Name)
 		}
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
+		return names, err
+	})
 }

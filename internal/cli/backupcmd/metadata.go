@@ -59,16 +59,16 @@ if it did, the settings of automatic backups, and the state of the log archive.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar metadata status\n  ashlar metadata status -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *report.Status) error { return printMetadataStatus(inv, st) })
-		},
+		RunE: inv.RunStatus(func(st *report.Status) error {
+			return printMetadataStatus(inv, st)
+		}),
 	}
 }
 
 func printMetadataStatus(inv *command.Invocation, st *report.Status) error {
 	s := st.MetadataBackup
 	if s == nil {
-		return command.MissingStatus(st, "the status of metadata backups")
+		return command.MissingStatus("the status of metadata backups")
 	}
 	if inv.JSON {
 		return command.PrintJSON(inv.Out, s)
@@ -93,7 +93,7 @@ func printMetadataStatus(inv *command.Invocation, st *report.Status) error {
 	switch a := s.Archive; {
 	case a == nil:
 	case a.State == report.ArchiveOff:
-		inv.Sayf("log archive: off; it starts with the next backup, unless an upgrade is unfinished")
+		inv.Sayf("log archive: off; it starts with the next backup")
 	case a.State == report.ArchiveGap:
 		inv.Sayf("log archive: gap after entry %d: %s", a.Index, a.Error)
 	default:
@@ -119,19 +119,17 @@ The command reads only the header of each file. To check all of a backup, run
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar metadata list\n  ashlar metadata list -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				all, err := a.MetadataBackups(c.Context())
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, append([]report.MetadataBackup{}, all...))
-				}
-				printCopies(inv, storedState, all...)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			all, err := a.MetadataBackups(ctx)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, append([]report.MetadataBackup{}, all...))
+			}
+			printCopies(inv, storedState, all...)
+			return nil
+		}),
 	}
 }
 
@@ -180,19 +178,17 @@ backups that are kept, so it can replace the oldest one.
 		Example: `  ashlar metadata backup
   ashlar metadata backup -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				var b *report.MetadataBackup
-				err := command.WithSteps(inv, func(p admin.StepProgress) (err error) {
-					b, err = a.BackUpMetadata(c.Context(), p)
-					return err
-				})
-				if err != nil {
-					return err
-				}
-				return printVerified(inv, b)
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			var b *report.MetadataBackup
+			err := command.WithSteps(inv, func(p admin.StepProgress) (err error) {
+				b, err = a.BackUpMetadata(ctx, p)
+				return err
 			})
-		},
+			if err != nil {
+				return err
+			}
+			return printVerified(inv, b)
+		}),
 	}
 }
 
@@ -374,11 +370,9 @@ the file, and an existing file is never overwritten.
 		Example: `  ashlar metadata fetch --out /backup
   ashlar metadata fetch 20261226-150000-81234 --out monday.ashlar-metadata`,
 		Args: command.Args(0, 1), ValidArgsFunction: completeBackups(inv),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(conn *admin.Conn) error {
-				return runMetadataFetch(c.Context(), inv, conn, strings.TrimSpace(strings.Join(a, "")), out)
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, a []string) error {
+			return runMetadataFetch(ctx, inv, conn, strings.TrimSpace(strings.Join(a, "")), out)
+		}),
 	}
 	c.Flags().StringVar(&out, "out", ".", "file to write, or a directory for a file that is named after the backup")
 	return c

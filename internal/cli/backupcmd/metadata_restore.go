@@ -222,11 +222,7 @@ confirm with --force. The command does nothing if cleanup is not held.
 			if err := inv.Admin(func(a *admin.Conn) error { return releaseCleanup(c.Context(), a, force) }); err != nil {
 				return err
 			}
-			if inv.JSON {
-				return command.PrintJSON(inv.Out, map[string]bool{"cleanup_held": false})
-			}
-			inv.Sayf("cleanup is released")
-			return nil
+			return inv.PrintResult(map[string]bool{"cleanup_held": false}, "cleanup is released")
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "confirm the deletion of the held data")

@@ -55,23 +55,21 @@ serial number and SMART state. The SMART state needs smartctl on the node.
 		Example: `  ashlar disk list
   ashlar disk list -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *report.Status) error {
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, st.Disks)
-				}
-				PrintDisks(inv, st.Disks)
-				printDrives(inv, st.Disks)
-				return nil
-			})
-		},
+		RunE: inv.RunStatus(func(st *report.Status) error {
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, st.Disks)
+			}
+			PrintDisks(inv, st.Disks)
+			printDrives(inv, st.Disks)
+			return nil
+		}),
 	}
 }
 
 // stateMax is how long a state may be in a table.
 const stateMax = 60
 
-// oldFigures is from when on it is said how old figures are.
+// oldFigures is the age from which the age of a disk's figures is shown.
 const oldFigures = 5 * time.Second
 
 // PrintDisks prints the table of disks.
@@ -370,7 +368,7 @@ docs/operations/metadata-backup.md#a-disk-returns-after-the-restore.
 	return c
 }
 
-// refuseOlderDisk returns the error that says what accepting a restored disk would lose.
+// refuseOlderDisk returns the error that names the data that accepting a restored disk would lose.
 func refuseOlderDisk(ctx context.Context, conn *admin.Conn, id ashlar.DiskID) error {
 	plan, err := conn.PlanRestoredDisk(ctx, id)
 	if err != nil {

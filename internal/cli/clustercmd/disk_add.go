@@ -42,11 +42,7 @@ first. The node remembers the disk, and data moves to it automatically.
 					return err
 				}
 				warnIfFull(inv, &added)
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, added)
-				}
-				inv.Sayf("added disk %d (%s on %s)", added.ID, added.Path, added.Node)
-				return nil
+				return inv.PrintResult(added, "added disk %d (%s on %s)", added.ID, added.Path, added.Node)
 			})
 		},
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/report"
 )
 
-// ToSync tells how many bytes and groups lack a copy.
+// ToSync returns the bytes and the groups that lack a replica.
 func ToSync(st *report.Status) (left uint64, groups int) {
 	for _, gr := range st.Groups {
 		whole := true

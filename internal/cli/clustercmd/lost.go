@@ -41,20 +41,13 @@ func parseLoss(s string) (uint32, error) {
 }
 
 func completeLoss(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, a []string, _ string) (out []string, _ cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-		defer cancel()
-		if len(a) == 0 {
-			_ = inv.Admin(func(conn *admin.Conn) error { // without an answer there is nothing to offer
-				losses, err := conn.Losses(ctx)
-				for _, l := range losses {
-					out = append(out, fmt.Sprint(l.ID))
-				}
-				return err
-			})
+	return inv.CompleteFirst(func(ctx context.Context, conn *admin.Conn) (names []string, err error) {
+		all, err := conn.Losses(ctx)
+		for _, l := range all {
+			names = append(names, fmt.Sprint(l.ID))
 		}
-		return out, cobra.ShellCompDirectiveNoFileComp
-	}
+		return names, err
+	})
 }
 
 func newLostListCmd(inv *command.Invocation) *cobra.Command {
@@ -238,27 +231,25 @@ interrupted or failed.
 		Example: `  ashlar lost history
   ashlar lost history -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(conn *admin.Conn) error {
-				losses, err := conn.Losses(c.Context())
-				if err != nil {
-					return err
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, _ []string) error {
+			losses, err := conn.Losses(ctx)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, losses)
+			}
+			t := table.New("loss", "time", "state", "disks", "groups given up", "groups outdated", "files")
+			for _, l := range losses {
+				state, older := "unfinished", l.OlderReplicas()
+				if l.Accepted {
+					state = "accepted"
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, losses)
-				}
-				t := table.New("loss", "time", "state", "disks", "groups given up", "groups outdated", "files")
-				for _, l := range losses {
-					state, older := "unfinished", l.OlderReplicas()
-					if l.Accepted {
-						state = "accepted"
-					}
-					t.Add(l.ID, l.Time.Local().Format(time.DateTime), state, diskNumbers(l.Disks, ","), len(l.Groups)-older, older, l.Files)
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+				t.Add(l.ID, l.Time.Local().Format(time.DateTime), state, diskNumbers(l.Disks, ","), len(l.Groups)-older, older, l.Files)
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 

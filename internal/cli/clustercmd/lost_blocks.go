@@ -32,26 +32,24 @@ lost salvage". Each may be partly written, outdated or damaged.
 		Example: `  ashlar lost blocks
   ashlar lost blocks -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(conn *admin.Conn) error {
-				list, err := conn.Damage(c.Context())
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, list)
-				}
-				t := table.New("type", "unreadable", "ambiguous", "awaited disks", "name")
-				for _, f := range list.Files {
-					t.Add(f.Type, f.Unreadable, f.Ambiguous, cmp.Or(diskNumbers(f.Awaits, ","), "-"), f.Text())
-				}
-				inv.PrintTable(t)
-				if list.Incomplete {
-					inv.Sayf("further files are affected; repeat the command later, or search the node logs for their names")
-				}
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, _ []string) error {
+			list, err := conn.Damage(ctx)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, list)
+			}
+			t := table.New("type", "unreadable", "ambiguous", "awaited disks", "name")
+			for _, f := range list.Files {
+				t.Add(f.Type, f.Unreadable, f.Ambiguous, cmp.Or(diskNumbers(f.Awaits, ","), "-"), f.Text())
+			}
+			inv.PrintTable(t)
+			if list.Incomplete {
+				inv.Sayf("further files are affected; repeat the command later, or search the node logs for their names")
+			}
+			return nil
+		}),
 	}
 }
 
@@ -125,18 +123,13 @@ func inodesOf(files []report.DamagedFile) (inodes []ashlar.Inode) {
 
 // completeDamaged offers the names of the listed files that meet a condition.
 func completeDamaged(inv *command.Invocation, meets func(*report.DamagedFile) bool) cobra.CompletionFunc {
-	return func(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-		defer cancel()
-		_ = inv.Admin(func(conn *admin.Conn) error { // without an answer there is nothing to offer
-			list, err := conn.Damage(ctx)
-			for i := 0; err == nil && i < len(list.Files); i++ {
-				if meets(&list.Files[i]) {
-					names = append(names, list.Files[i].Text())
-				}
+	return inv.Complete(func(ctx context.Context, conn *admin.Conn) (names []string, err error) {
+		list, err := conn.Damage(ctx)
+		for i := 0; err == nil && i < len(list.Files); i++ {
+			if meets(&list.Files[i]) {
+				names = append(names, list.Files[i].Text())
 			}
-			return err
-		})
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
+		}
+		return names, err
+	})
 }

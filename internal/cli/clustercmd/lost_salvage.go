@@ -29,9 +29,9 @@ ambiguous. A salvage is refused while any disk is out of service.
 		Example: `  ashlar lost salvage main:/db/table
   ashlar lost salvage main:/db/table default/vm1 --yes`,
 		Args: command.Args(1, -1), ValidArgsFunction: completeDamaged(inv, isUnreadable),
-		RunE: func(c *cobra.Command, names []string) error {
-			return inv.Admin(func(conn *admin.Conn) error { return salvage(c.Context(), inv, conn, names, yes) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, names []string) error {
+			return salvage(ctx, inv, conn, names, yes)
+		}),
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "confirm that reads may return wrong data")
 	return c
@@ -65,11 +65,7 @@ func salvage(ctx context.Context, inv *command.Invocation, conn *admin.Conn, nam
 	if result.Salvaged, err = conn.Salvage(ctx, inodesOf(files)); err != nil {
 		return err
 	}
-	if inv.JSON {
-		return command.PrintJSON(inv.Out, result)
-	}
-	inv.Sayf("salvaged %d blocks; verify the files, and then run `ashlar lost acknowledge --all`", result.Salvaged)
-	return nil
+	return inv.PrintResult(result, "salvaged %d blocks; verify the files, and then run `ashlar lost acknowledge --all`", result.Salvaged)
 }
 
 func isUnreadable(f *report.DamagedFile) bool { return f.Unreadable > 0 }

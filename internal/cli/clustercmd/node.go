@@ -400,7 +400,7 @@ func slowDrainHint(disks []report.DiskStatus) string {
 	return "run `ashlar status` to see the cause; other nodes may lack free space, or there may be too few failure domains"
 }
 
-// drainingLine says what is drained and how long all copying will take.
+// drainingLine names the drained object, and estimates the time for all copying.
 func drainingLine(what string, st *report.Status) string {
 	line := "draining " + what
 	for _, p := range st.Pools {

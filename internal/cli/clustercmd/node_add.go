@@ -104,7 +104,7 @@ func runNodeAdd(ctx context.Context, inv *command.Invocation, a *admin.Conn, o n
 	return err
 }
 
-// warnOfExtraVoter warns if the cluster had no room for another voter. A sixth is useful while a master is replaced.
+// warnOfExtraVoter warns if the cluster already had enough voters. A sixth is useful while a master is replaced.
 func warnOfExtraVoter(w io.Writer, before []admin.Node) {
 	voters := 0
 	for _, n := range before {

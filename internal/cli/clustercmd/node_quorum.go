@@ -38,9 +38,9 @@ Afterwards, add masters with "ashlar node add" until you have three.
 		Example: `  ashlar node force-quorum n1
   ashlar node force-quorum n1 --accept-data-loss`,
 		Args: command.Args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(conn *admin.Conn) error { return runForceQuorum(c.Context(), inv, conn, a[0], accept) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, a []string) error {
+			return runForceQuorum(ctx, inv, conn, a[0], accept)
+		}),
 	}
 	c.Flags().BoolVar(&accept, "accept-data-loss", false, "restart the cluster, and give up the changes that the master lacks")
 	return c

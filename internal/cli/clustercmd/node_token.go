@@ -35,19 +35,13 @@ no leader, create the token as root on a node that has kept its data directory.
 		Example: `  ashlar node token
   ashlar node token | ssh n2 ashlar install --name n2 --disk /srv/ashlar --join -`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				token, err := a.JoinToken(c.Context(), valid)
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, map[string]any{"token": token, "valid_seconds": valid.Seconds()})
-				}
-				inv.Sayf("%s", token)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			token, err := a.JoinToken(ctx, valid)
+			if err != nil {
+				return err
+			}
+			return inv.PrintResult(map[string]any{"token": token, "valid_seconds": valid.Seconds()}, "%s", token)
+		}),
 	}
 	c.Flags().DurationVar(&valid, "valid", time.Hour, "how long the token is valid, at most 168h")
 	return c
@@ -65,11 +59,11 @@ func ReadToken(ctx context.Context, inv *command.Invocation, token string) (*enr
 		}
 		token = string(b)
 	}
-	guest, err := enrol.NewGuest(ctx, token)
+	joiner, err := enrol.NewGuest(ctx, token)
 	if err != nil && ashlar.KindOf(err).Retryable() {
 		return nil, cmderr.Hintf(err, "check that the node that issued the token is running and reachable from this machine")
 	}
-	return guest, anotherToken(err)
+	return joiner, anotherToken(err)
 }
 
 func anotherToken(err error) error {
@@ -102,23 +96,19 @@ To add a new machine, use "ashlar install --join TOKEN" instead.
 			if err := encryption.ThisMachine().CheckUnlocked(s.Data); err != nil {
 				return err
 			}
-			guest, err := ReadToken(c.Context(), inv, a[0])
+			joiner, err := ReadToken(c.Context(), inv, a[0])
 			if err != nil {
 				return err
 			}
-			if guest.Cluster != s.Cluster {
-				return cmderr.Usagef("the token is for cluster %v, but %s belongs to cluster %v", guest.Cluster, file, s.Cluster)
+			if joiner.Cluster != s.Cluster {
+				return cmderr.Usagef("the token is for cluster %v, but %s belongs to cluster %v", joiner.Cluster, file, s.Cluster)
 			}
-			if _, err := guest.Join(c.Context(), s.Name, config.TrustFile(s.Data)); errors.Is(err, ashlar.Exist) {
+			if _, err := joiner.Join(c.Context(), s.Name, config.TrustFile(s.Data)); errors.Is(err, ashlar.Exist) {
 				return cmderr.Hintf(err, "stop node %s, and run this command again with the same token; if this is another machine, give it another name in %s", s.Name, file)
 			} else if err != nil {
 				return anotherToken(err)
 			}
-			if inv.JSON {
-				return command.PrintJSON(inv.Out, map[string]string{"name": s.Name, "cluster": s.Cluster.String()})
-			}
-			inv.Sayf("%s has a new certificate, which it uses from its next start", s.Name)
-			return nil
+			return inv.PrintResult(map[string]string{"name": s.Name, "cluster": s.Cluster.String()}, "%s has a new certificate, which it uses from its next start", s.Name)
 		},
 	}
 	c.Flags().StringVar(&file, "config", config.DefaultServeFile, "path of the node's configuration file")

@@ -41,19 +41,17 @@ together. REASON is the most urgent purpose: repair, drain or rebalance.
 		Example: `  ashlar repair status
   ashlar repair status -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *report.Status) error {
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, repairsOf(st))
-				}
-				printRepairs(inv, st)
-				return nil
-			})
-		},
+		RunE: inv.RunStatus(func(st *report.Status) error {
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, repairsOf(st))
+			}
+			printRepairs(inv, st)
+			return nil
+		}),
 	}
 }
 
-// poolRepair is what repair status prints of a pool as JSON.
+// poolRepair is one pool in the JSON output of `repair status`.
 type poolRepair struct {
 	Pool string `json:"pool"`
 	report.Repair
@@ -92,7 +90,7 @@ func timeLeft(r report.Repair) table.Cell {
 	return table.Seconds(r.Time, "about "+time.Duration(r.Time*float64(time.Second)).Round(time.Second).String())
 }
 
-// RepairLine says in one line what is being copied.
+// RepairLine describes the progress of a repair in one line.
 func RepairLine(r report.Repair) string {
 	limit := fmt.Sprintf("limit %s/s per node; replicas are recreated after %v of absence", config.FormatSize(r.Limit), time.Duration(r.After*float64(time.Second)))
 	switch {
@@ -130,9 +128,9 @@ func repairVerb(inv *command.Invocation, use, short, long, done string, set repa
 		Long:    long + "\n\n" + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 		Example: "  ashlar repair " + use + " default\n  ashlar repair " + use,
 		Args:    command.Args(0, 1),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(ad *admin.Conn) error { return setRepair(c.Context(), inv, ad, a, done, set) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, ad *admin.Conn, a []string) error {
+			return setRepair(ctx, inv, ad, a, done, set)
+		}),
 	}
 }
 

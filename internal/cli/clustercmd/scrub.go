@@ -40,16 +40,16 @@ scrub is overdue. "ashlar disk list" shows the last complete scrub of each disk.
 		Example: `  ashlar scrub status
   ashlar scrub status -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *report.Status) error { return printScrubStatus(inv, st) })
-		},
+		RunE: inv.RunStatus(func(st *report.Status) error {
+			return printScrubStatus(inv, st)
+		}),
 	}
 }
 
 func printScrubStatus(inv *command.Invocation, st *report.Status) error {
 	s := st.Scrub
 	if s == nil {
-		return command.MissingStatus(st, "the scrub status")
+		return command.MissingStatus("the scrub status")
 	}
 	overdue := 0
 	for _, d := range st.Disks {

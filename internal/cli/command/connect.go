@@ -8,6 +8,8 @@ import (
 	"os/user"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
@@ -34,6 +36,18 @@ func (inv *Invocation) Admin(fn func(*admin.Conn) error) error {
 	return fn(a)
 }
 
+// RunAdmin returns the RunE of a command that needs only its arguments and a connection for administration.
+func (inv *Invocation) RunAdmin(run func(ctx context.Context, conn *admin.Conn, args []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		return inv.Admin(func(conn *admin.Conn) error { return run(c.Context(), conn, args) })
+	}
+}
+
+// RunStatus returns the RunE of a command that only prints a part of the cluster's status.
+func (inv *Invocation) RunStatus(show func(*report.Status) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, _ []string) error { return inv.WithStatus(c.Context(), show) }
+}
+
 // WithStatus runs fn on the state of the cluster.
 func (inv *Invocation) WithStatus(ctx context.Context, fn func(*report.Status) error) error {
 	return inv.Admin(func(a *admin.Conn) error {
@@ -45,14 +59,10 @@ func (inv *Invocation) WithStatus(ctx context.Context, fn func(*report.Status) e
 	})
 }
 
-// MissingStatus explains why st lacks a part that leaders report since 0.7.0, and only to administrators.
-func MissingStatus(st *report.Status, part string) error {
-	const next = "use the cluster secret, or a key from `ashlar key create NAME --admin`"
-	if st.Upgrade == nil { // the leader is older than 0.12.0, and does not report its release
-		err := Failf(ashlar.Unsupported, "cannot show %s: your key is not an administrator key, or the leader is older than 0.7.0", part)
-		return cmderr.Hintf(err, next+"; if you already do, upgrade the masters")
-	}
-	return cmderr.Hintf(Failf(ashlar.Permission, "cannot show %s: your key is not an administrator key", part), next)
+// MissingStatus is the error for a part of the status that only administrators get.
+func MissingStatus(part string) error {
+	return cmderr.Hintf(Failf(ashlar.Permission, "cannot show %s: your key is not an administrator key", part),
+		"use the cluster secret, or a key from `ashlar key create NAME --admin`")
 }
 
 // Session runs fn with a client, for a command that needs images, volumes or locks.

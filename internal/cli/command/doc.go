@@ -1,4 +1,4 @@
-// Package command has what all commands share: the Invocation with its connection to the cluster, output
+// Package command has the parts that all commands share: the Invocation with its connection to the cluster, output
 // and progress bars, flag values, paths in volumes, and the reporting of errors.
 //
 // A command runs in a terminal, or inside a node for the web console. It reaches files, secrets and the

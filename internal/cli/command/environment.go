@@ -80,7 +80,8 @@ func (inv *Invocation) ReadTextFile(file string, limit int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(textenc.NewReader(f), limit+1))
 }
 
-// ReadText reads a file to import, or standard input: of one that is too large, enough to tell that.
+// ReadText reads a file to import, or standard input for "-". It stops one byte after the size limit, so that the
+// parser can detect a file that is too large.
 func ReadText(inv *Invocation, file string) (string, error) {
 	in := inv.In
 	if file != "-" {

@@ -92,7 +92,7 @@ func (e terminalEnv) ReadSecret(file, env, prompt string) ([]byte, error) {
 }
 
 // WarnOfReaders prints a warning if other users can read a file with a secret. Unlike the cluster's
-// secret, such a file is still accepted, so that existing scripts keep working.
+// secret, such a file is still accepted.
 func (inv *Invocation) WarnOfReaders(file string) {
 	fi, err := os.Stat(file)
 	if err != nil || !fi.Mode().IsRegular() {

@@ -32,7 +32,7 @@ func Failf(kind ashlar.Kind, format string, a ...any) error {
 	return kindError{kind, fmt.Sprintf(format, ashlar.PrintableArgs(a)...)}
 }
 
-// Advice says what to do about an error.
+// Advice returns the user's next step after an error, or "".
 func Advice(err error) string {
 	if hint := cmderr.Hint(err); hint != "" {
 		return hint
@@ -62,8 +62,8 @@ func Advice(err error) string {
 	return ""
 }
 
-// PrintableError is what an error says, with the names in it as ashlar.Printable has them. What
-// is left then of a name that nobody took for one does nothing to a terminal, either.
+// PrintableError returns the message of an error that is safe for a terminal. It quotes file names with
+// ashlar.Printable, and escapes any remaining control characters.
 func PrintableError(err error) string {
 	said := err.Error()
 	var file *fs.PathError

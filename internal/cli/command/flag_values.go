@@ -218,7 +218,7 @@ func FlagError(err error) error {
 	return cmderr.Usagef("invalid --%s %q: %s", invalid.GetFlag().Name, invalid.GetValue(), cause)
 }
 
-// SpanFlag is a flag for what ParseSeconds reads.
+// SpanFlag is the value of a flag that takes a duration in whole seconds.
 type SpanFlag struct {
 	Seconds *alert.Seconds
 	Never   bool // that word stands for 0

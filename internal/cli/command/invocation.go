@@ -10,15 +10,14 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// Stdio is where a command reads and prints.
+// Stdio is the standard input, output and error of a command.
 type Stdio struct {
 	In  io.Reader
 	Out io.Writer
 	Err io.Writer
 }
 
-// IsTerminal tells whether progress can be drawn: on standard error, so that
-// standard output stays what was asked for.
+// IsTerminal reports whether standard error, on which progress is drawn, is a terminal.
 func (s Stdio) IsTerminal() bool {
 	f, ok := s.Err.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
@@ -32,13 +31,21 @@ type Invocation struct {
 	JSON    bool     // --json
 	Force   bool     // --force of a command that can weaken a restriction
 	Args    []string // the command line
-	Logged  string   // as the event log is to have it
+	Logged  string   // the command line for the event log
 }
 
-// Sayf prints a line for people, who are shown what it is made of as ashlar.Printable has it: nothing with
-// --json, whose output is data.
+// Sayf prints one line, and escapes its arguments with ashlar.Printable. It prints nothing with --json.
 func (inv *Invocation) Sayf(format string, a ...any) {
 	if !inv.JSON {
 		fmt.Fprintf(inv.Out, format+"\n", ashlar.PrintableArgs(a)...)
 	}
+}
+
+// PrintResult prints result with --json, and otherwise one line as Sayf does.
+func (inv *Invocation) PrintResult(result any, format string, a ...any) error {
+	if inv.JSON {
+		return PrintJSON(inv.Out, result)
+	}
+	inv.Sayf(format, a...)
+	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// Redacted stands in the event log for what may be a secret.
+// Redacted replaces a possible secret in the event log.
 const Redacted = "***"
 
 var (
@@ -22,8 +22,8 @@ var (
 	shellWord = regexp.MustCompile(`^[\pL\pN_@%+=:,./*-]+$`)
 )
 
-// LoggedCommand returns a command line as the event log has it. It is made of what was parsed, so
-// that no way of writing a flag gets a secret in. What follows -- is another program's.
+// LoggedCommand returns a command line for the event log. It is built from the parsed flags, so that no spelling of a
+// flag can leak a secret. The arguments after -- belong to another program, and are redacted.
 func LoggedCommand(c *cobra.Command, args []string) string {
 	words := strings.Fields(c.CommandPath())
 	if c.DisableFlagParsing {
@@ -70,7 +70,7 @@ func CommandText(words []string) string {
 	return strings.Join(out, " ")
 }
 
-// ShellQuoted writes one word. What is no text in it is escaped, as bash, zsh and POSIX.1-2024 read it.
+// ShellQuoted quotes one word. It escapes unprintable bytes in the syntax of bash, zsh and POSIX.1-2024.
 func ShellQuoted(w string) string {
 	if shellWord.MatchString(w) {
 		return w

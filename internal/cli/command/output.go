@@ -58,14 +58,13 @@ func WriteTable(w io.Writer, t *table.Table) {
 // progressEvery is how often a bar is drawn.
 const progressEvery = 100 * time.Millisecond
 
-// Bar draws how far one thing is, on a terminal only. The zero bar draws
-// nothing.
+// Bar is a progress bar on a terminal. The zero value draws nothing.
 type Bar struct {
 	w progress.Writer
 	t *progress.Tracker
 }
 
-// NewBar starts a bar. units are bytes or plain numbers.
+// NewBar starts a progress bar that counts bytes or items.
 func NewBar(inv *Invocation, what string, total uint64, bytes bool) *Bar {
 	if !inv.IsTerminal() || inv.JSON {
 		return &Bar{}
@@ -104,7 +103,7 @@ func (b *Bar) Add(n int) {
 	}
 }
 
-// SetTitle changes the words before the bar.
+// SetTitle changes the text before the bar.
 func (b *Bar) SetTitle(what string) {
 	if b.t != nil {
 		b.t.UpdateMessage(what)
@@ -137,7 +136,7 @@ func (b *Bar) Done(err error) {
 	}
 }
 
-// Elapsed writes a silence for people.
+// Elapsed formats a duration in seconds, rounded to a tenth.
 func Elapsed(seconds float64) string {
 	return fmt.Sprint(time.Duration(seconds * float64(time.Second)).Round(100 * time.Millisecond))
 }

@@ -7,8 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
-// Args checks the number of arguments and says how the command is called if
-// it is wrong. maxArgs below 0 means any number.
+// Args checks the number of arguments, and shows the usage if it is wrong. A negative maxArgs means no limit.
 func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(c *cobra.Command, a []string) error {
 		if len(a) < minArgs || maxArgs >= 0 && len(a) > maxArgs {
@@ -18,7 +17,7 @@ func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 	}
 }
 
-// RejectUnknownCommand refuses what is left after the commands there are.
+// RejectUnknownCommand refuses an argument that is not a subcommand, and suggests a similar one.
 func RejectUnknownCommand(c *cobra.Command, a []string) error {
 	if len(a) > 0 {
 		err := cmderr.Usagef("unknown command %q; see `%s --help`", a[0], c.CommandPath())
@@ -31,7 +30,7 @@ func RejectUnknownCommand(c *cobra.Command, a []string) error {
 	return nil
 }
 
-// NewGroup makes a command that only holds others.
+// NewGroup returns a command that only has subcommands.
 func NewGroup(use, short, long, example string, verbs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, Example: example,

@@ -63,11 +63,7 @@ HOST:PORT with the node's cluster port.
 				if err != nil {
 					return err
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, map[string]any{"url": url, "role": r, "valid_seconds": access.LinkValid.Seconds()})
-				}
-				inv.Sayf("%s", url)
-				return nil
+				return inv.PrintResult(map[string]any{"url": url, "role": r, "valid_seconds": access.LinkValid.Seconds()}, "%s", url)
 			})
 		},
 	}
@@ -76,7 +72,7 @@ HOST:PORT with the node's cluster port.
 	return c
 }
 
-// withAccess runs fn with who may use the console.
+// withAccess runs fn with the console's users and logins.
 func withAccess(ctx context.Context, inv *command.Invocation, fn func(*access.State) error) error {
 	return inv.Admin(func(a *admin.Conn) error {
 		s, err := access.Read(ctx, a)
@@ -87,7 +83,7 @@ func withAccess(ctx context.Context, inv *command.Invocation, fn func(*access.St
 	})
 }
 
-// changeAccess changes that. fn returns what to say.
+// changeAccess changes the console's users or logins. fn returns the message to print.
 func changeAccess(ctx context.Context, inv *command.Invocation, fn func(context.Context, access.Store) (string, error)) error {
 	return inv.Admin(func(c *admin.Conn) error {
 		ctx, cancel := context.WithTimeout(ctx, command.CallTimeout)
@@ -107,7 +103,7 @@ func changeAccess(ctx context.Context, inv *command.Invocation, fn func(context.
 	})
 }
 
-// loginInfo is what console status prints of a login.
+// loginInfo is one login in the output of `console status`.
 type loginInfo struct {
 	Name  string      `json:"name"`
 	Role  access.Role `json:"role"`
@@ -122,33 +118,31 @@ func newConsoleStatusCmd(inv *command.Invocation) *cobra.Command {
 		Example: `  ashlar console status
   ashlar console status -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				s, err := access.Read(c.Context(), a)
-				if err != nil {
-					return err
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			s, err := access.Read(ctx, a)
+			if err != nil {
+				return err
+			}
+			if err := s.OmitRevoked(ctx, plumbing.Wire(a).Call); err != nil {
+				return err
+			}
+			infos := []loginInfo{}
+			t := table.New("name", "role", "from", "until")
+			for _, l := range slices.SortedFunc(maps.Values(s.Logins), func(a, b access.Login) int { return a.Until.Compare(b.Until) }) {
+				if l, ok := s.Current(l); ok {
+					infos = append(infos, loginInfo{l.Name, l.Role, l.From, l.Until})
+					t.Add(l.Name, l.Role, l.From, l.Until.Local().Format(time.DateTime))
 				}
-				if err := s.OmitRevoked(c.Context(), plumbing.Wire(a).Call); err != nil {
-					return err
-				}
-				infos := []loginInfo{}
-				t := table.New("name", "role", "from", "until")
-				for _, l := range slices.SortedFunc(maps.Values(s.Logins), func(a, b access.Login) int { return a.Until.Compare(b.Until) }) {
-					if l, ok := s.Current(l); ok {
-						infos = append(infos, loginInfo{l.Name, l.Role, l.From, l.Until})
-						t.Add(l.Name, l.Role, l.From, l.Until.Local().Format(time.DateTime))
-					}
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, map[string]any{"read_only": s.ReadOnly, "logins": infos})
-				}
-				if s.ReadOnly {
-					inv.Sayf("the console is read-only; to allow changes: ashlar console read-only off")
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, map[string]any{"read_only": s.ReadOnly, "logins": infos})
+			}
+			if s.ReadOnly {
+				inv.Sayf("the console is read-only; to allow changes: ashlar console read-only off")
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 

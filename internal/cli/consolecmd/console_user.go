@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
@@ -164,15 +165,11 @@ func newConsoleUserRemoveCmd(inv *command.Invocation) *cobra.Command {
 
 // CompleteUsers offers the names of the console's users.
 func CompleteUsers(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, a []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-		defer cancel()
-		if len(a) == 0 {
-			_ = withAccess(ctx, inv, func(s *access.State) error { // without an answer there is nothing to offer
-				names = slices.Sorted(maps.Keys(s.Users))
-				return nil
-			})
+	return inv.CompleteFirst(func(ctx context.Context, conn *admin.Conn) (names []string, err error) {
+		s, err := access.Read(ctx, conn)
+		if err != nil {
+			return nil, err
 		}
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
+		return slices.Sorted(maps.Keys(s.Users)), nil
+	})
 }

@@ -269,11 +269,7 @@ have at most five masters, and a majority must be running to accept a new one.
 			if err != nil {
 				return err
 			}
-			if inv.JSON {
-				return command.PrintJSON(inv.Out, n)
-			}
-			inv.Sayf("started %s at %s", n.Name, n.Addr)
-			return nil
+			return inv.PrintResult(n, "started %s at %s", n.Name, n.Addr)
 		},
 	}
 	c.Flags().BoolVar(&master, "master", false, "make the new node a master as well")

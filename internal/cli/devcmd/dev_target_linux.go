@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/iscsicmd"
 )
 
-// What `ashlar dev up --target` serves.
+// The target that `ashlar dev up --target` serves.
 const (
 	tryTarget = "iqn.2026-01.org.ashlar.dev:try"
 	tryImage  = "default/try"

@@ -48,7 +48,7 @@ func Help(codes ...int) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// Status is the one table from kinds of error to exit statuses.
+// Status returns the exit status for an error.
 func Status(err error) int {
 	var code Error
 	switch {

@@ -41,7 +41,7 @@ VOLUME:/path. If the client file sets a default volume, you can also write
 		newFSLsCmd(inv), newFSCpCmd(inv), newFSCatCmd(inv), newFSStatCmd(inv), newFSRmCmd(inv), newFSMkdirCmd(inv), newFSChownCmd(inv), newFSChmodCmd(inv), newFSInfoCmd(inv), newFSSnapshotCmd(inv))
 }
 
-// FileEntry is what ls and stat print of a file with --json.
+// FileEntry is one file in the JSON output of `fs ls` and `fs stat`.
 type FileEntry struct {
 	Name   ashlar.Name  `json:"name"`
 	Mode   string       `json:"mode"`

@@ -1,3 +1,3 @@
-// Package gatewaycmd implements the commands for what all protocols share: `ashlar gateway`, `ashlar address`
+// Package gatewaycmd implements the commands that apply to all protocols: `ashlar gateway`, `ashlar address`
 // for floating addresses, and `ashlar dns`.
 package gatewaycmd

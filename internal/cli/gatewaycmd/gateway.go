@@ -38,27 +38,24 @@ group, not a TCP port. PATHS is the number of iSCSI sessions on the gateway.
 		Example: `  ashlar gateway list
   ashlar gateway list -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(s *admin.Conn) error {
-				all, err := s.GatewayInfos(c.Context())
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, all)
-				}
-				PrintGateways(inv, all)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, _ []string) error {
+			all, err := s.GatewayInfos(ctx)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, all)
+			}
+			PrintGateways(inv, all)
+			return nil
+		}),
 	}
 }
 
 // imagesShown is how many images of a gateway a table names.
 const imagesShown = 3
 
-// PrintGateways prints which gateway has what: its images, and its sessions, each of
-// which is a path of an initiator.
+// PrintGateways prints the gateways with their images and iSCSI sessions. Each session is one path of an initiator.
 func PrintGateways(inv *command.Invocation, all []admin.GatewayInfo) {
 	t := table.New("gateway", "state", "port", "portals", "paths", "images")
 	for i := range all {
@@ -82,26 +79,24 @@ the initiators that are logged in to it.
 		Example: `  ashlar gateway info n1
   ashlar gateway info n1 -json`,
 		Args: command.Args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(s *admin.Conn) error {
-				o, err := s.GatewayInfo(c.Context(), a[0])
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, o)
-				}
-				inv.Sayf("gateway: %s\nstate: %s\nport: %d\nportals: %s", o.Name, o.State(), o.Port, strings.Join(iscsicmd.PortalsOf(&o.Gateway), ", "))
-				for _, i := range o.Images {
-					inv.Sayf("image: %s", i)
-				}
-				if len(o.Sessions) > 0 {
-					inv.Sayf("")
-					iscsicmd.PrintSessions(inv, o.Sessions)
-				}
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, a []string) error {
+			o, err := s.GatewayInfo(ctx, a[0])
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, o)
+			}
+			inv.Sayf("gateway: %s\nstate: %s\nport: %d\nportals: %s", o.Name, o.State(), o.Port, strings.Join(iscsicmd.PortalsOf(&o.Gateway), ", "))
+			for _, i := range o.Images {
+				inv.Sayf("image: %s", i)
+			}
+			if len(o.Sessions) > 0 {
+				inv.Sayf("")
+				iscsicmd.PrintSessions(inv, o.Sessions)
+			}
+			return nil
+		}),
 	}
 }
 
@@ -154,14 +149,12 @@ balance.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 		Example: "  ashlar gateway undrain n2\n  ashlar gateway list",
 		Args:    command.Args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(s *admin.Conn) error {
-				err := s.DrainGateway(c.Context(), a[0], false)
-				if err == nil {
-					inv.Sayf("gateway %s is back in service", a[0])
-				}
-				return err
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, a []string) error {
+			err := s.DrainGateway(ctx, a[0], false)
+			if err == nil {
+				inv.Sayf("gateway %s is back in service", a[0])
+			}
+			return err
+		}),
 	}
 }

@@ -47,7 +47,7 @@ func WithImages(ctx context.Context, inv *command.Invocation, fn func(*client.Cl
 	return imageHint(inv.Session(ctx, fn))
 }
 
-// imageHint says what to do about an error that has to do with images.
+// imageHint adds advice to the error of an image command.
 func imageHint(err error) error {
 	if command.Advice(err) != "" {
 		return err
@@ -64,7 +64,7 @@ func imageHint(err error) error {
 	return err
 }
 
-// CompleteImages offers the images there are for the first argument.
+// CompleteImages offers the names of the images for the first argument.
 func CompleteImages(inv *command.Invocation) cobra.CompletionFunc {
 	return func(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(a) > 0 {
@@ -122,7 +122,7 @@ func printImages(inv *command.Invocation, all []client.ImageInfo) {
 	inv.PrintTable(t)
 }
 
-// printImageSpace tells for each pool whether its images could all be filled.
+// printImageSpace reports for each pool whether it has enough free space to fill all its images.
 func printImageSpace(ctx context.Context, inv *command.Invocation, cl *client.Client, all []client.ImageInfo) error {
 	var pools []string
 	for _, i := range all {
@@ -140,15 +140,14 @@ func printImageSpace(ctx context.Context, inv *command.Invocation, cl *client.Cl
 	return nil
 }
 
-// imageInfo is what `image info` shows.
+// imageInfo is the output of `image info`.
 type imageInfo struct {
 	client.ImageInfo
 	// Used is how much of it holds data, snapshots not counted.
 	Used uint64 `json:"used"`
-	// Owner is who writes to it, "" for nobody.
+	// Owner is the client that writes to the image, or empty.
 	Owner string `json:"owner,omitempty"`
-	// ParentDeleted tells that what it was cloned from is gone; Parent is what that was
-	// called then.
+	// ParentDeleted reports that the snapshot of a clone was deleted. Parent is then its last name.
 	ParentDeleted bool `json:"parent_deleted,omitempty"`
 }
 
@@ -250,11 +249,7 @@ func newImageCreateCmd(inv *command.Invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, i)
-				}
-				inv.Sayf("created image %s (%s)", i.Path(), config.FormatSize(i.Size))
-				return nil
+				return inv.PrintResult(i, "created image %s (%s)", i.Path(), config.FormatSize(i.Size))
 			})
 		},
 	}
@@ -300,7 +295,7 @@ Shrinking fails while Kubernetes has the image attached.
 	return c
 }
 
-// refuseShrink returns the error that says what a smaller size would take away, and from which hosts.
+// refuseShrink returns the error that names the data and the hosts that a smaller size would affect.
 func refuseShrink(ctx context.Context, inv *command.Invocation, i *client.ImageInfo, to uint64) error {
 	hosts, _ := inuse.Effects(ctx, inv, inuse.Source(i.Path()), "becomes smaller") // the refusal stands without them
 	return &cmderr.Unconfirmed{

@@ -99,11 +99,7 @@ systemd it is a background process: run "ashlar image reattach" after a crash.
 					attached.Image, ashlar.Printable(attached.Cluster))
 			}
 			info := attachmentInfoOf(attached)
-			if inv.JSON {
-				return command.PrintJSON(inv.Out, info)
-			}
-			inv.Sayf("attached %s at %s", info.Image, info.URI)
-			return nil
+			return inv.PrintResult(info, "attached %s at %s", info.Image, info.URI)
 		}),
 	}
 	c.Flags().StringVar(&o.Socket, "socket", "", "path of the socket (default "+attach.DefaultDir+"/POOL/NAME.sock)")

@@ -162,7 +162,7 @@ func (s *importSource) accept(f diskimage.Format, plain bool) error {
 // reserve chooses the place of temporary files, and locks it.
 func (s *importSource) reserve(regular bool) (err error) {
 	base := s.file
-	if !regular || stateBeside(s.file) == "" {
+	if !regular || transferStatePath(s.file) == "" {
 		if s.tempDir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "ashlar-import-"); err != nil { // /tmp is often memory
 			return cmderr.Hintf(err, "set TMPDIR to a directory with enough space for the disk's data")
 		}

@@ -71,11 +71,7 @@ func runImageLimit(ctx context.Context, inv *command.Invocation, cl *client.Clie
 			return err
 		}
 	}
-	if inv.JSON {
-		return command.PrintJSON(inv.Out, l)
-	}
-	inv.Sayf("limits of %s: %s", info.Path(), ioLimitsText(l))
-	return nil
+	return inv.PrintResult(l, "limits of %s: %s", info.Path(), ioLimitsText(l))
 }
 
 func ioLimitsText(l admin.IOLimits) string {

@@ -28,7 +28,7 @@ clone them.`,
 		newSnapshotCreateCmd(inv), newSnapshotListCmd(inv), newSnapshotDeleteCmd(inv), newSnapshotRollbackCmd(inv))
 }
 
-// CompleteSnapshots offers the snapshots there are for the first n arguments.
+// CompleteSnapshots offers the names of the image snapshots for the first n arguments.
 func CompleteSnapshots(inv *command.Invocation, n int) func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return func(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(a) >= n {
@@ -247,11 +247,7 @@ whose name begins with "clones.", and replaces that snapshot when necessary.
 				if err != nil {
 					return err
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, i)
-				}
-				inv.Sayf("created image %s (%s) as a clone of %s", i.Path(), config.FormatSize(i.Size), i.Parent)
-				return nil
+				return inv.PrintResult(i, "created image %s (%s) as a clone of %s", i.Path(), config.FormatSize(i.Size), i.Parent)
 			})
 		},
 	}
@@ -331,7 +327,7 @@ export --since".
 	}
 }
 
-// exportDiff writes what was changed since an older snapshot to a file.
+// exportDiff writes the changes since an older snapshot to a file.
 func exportDiff(ctx context.Context, inv *command.Invocation, since, name, file string) error {
 	image, _, ok := strings.Cut(name, "@")
 	if !ok || since == "" {

@@ -20,11 +20,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
-// transferState is added to a file's name for what notes how far it is copied.
+// transferState is the suffix of the file that records the progress of a transfer.
 const transferState = ".ashlar-transfer"
 
-// rawName is added to the name of a file that qemu-img converts from or to. Nobody else
-// gives files such names: one that is there is left over, and overwritten.
+// rawName is the suffix of the temporary file that qemu-img converts from or to. An existing file with this suffix is
+// a leftover, and is overwritten.
 const rawName = ".ashlar-raw"
 
 // halfName is added to the name of a file that an image, or changes, are copied to, until
@@ -105,9 +105,8 @@ func lockConverted(name string) (io.Closer, error) {
 	return l, err
 }
 
-// stateBeside returns where to note how far a file is copied, "" if that can not be
-// beside it.
-func stateBeside(file string) string {
+// transferStatePath returns the file that records the progress of a transfer, or "" if it cannot be next to file.
+func transferStatePath(file string) string {
 	f, err := os.CreateTemp(filepath.Dir(file), "*"+transferState)
 	if err != nil {
 		return ""
@@ -218,7 +217,7 @@ func exportFile(ctx context.Context, inv *command.Invocation, format, name, file
 		flags |= os.O_TRUNC // left over, and what of it is good is not known
 	}
 	err = WithImages(ctx, inv, func(cl *client.Client) error {
-		return exportRaw(ctx, inv, cl, name, func() (*os.File, error) { return os.OpenFile(raw, flags, 0o600) }, stateBeside(raw))
+		return exportRaw(ctx, inv, cl, name, func() (*os.File, error) { return os.OpenFile(raw, flags, 0o600) }, transferStatePath(raw))
 	})
 	switch {
 	case err != nil:
@@ -240,12 +239,12 @@ func removeEmpty(name string) error {
 	return os.Remove(name)
 }
 
-// exportDevice copies an image over what is on a block device.
+// exportDevice overwrites a block device with an image.
 func exportDevice(ctx context.Context, inv *command.Invocation, name, file string, overwrite bool) error {
 	if !overwrite {
 		return cmderr.Hintf(command.Failf(ashlar.Exist, "cannot export to %s: the destination is a block device", file), "add --overwrite to replace the contents of the device")
 	}
-	state := stateBeside(file)
+	state := transferStatePath(file)
 	err := WithImages(ctx, inv, func(cl *client.Client) error {
 		// Refused if it is mounted.
 		return exportRaw(ctx, inv, cl, name, func() (*os.File, error) { return os.OpenFile(file, os.O_RDWR|os.O_EXCL, 0) }, state)
@@ -256,7 +255,7 @@ func exportDevice(ctx context.Context, inv *command.Invocation, name, file strin
 	return err
 }
 
-// exportRaw copies an image to what open opens. What notes how far it is stays.
+// exportRaw copies an image to the file that open returns. It keeps the progress file.
 func exportRaw(ctx context.Context, inv *command.Invocation, cl *client.Client, name string, open func() (*os.File, error), state string) error {
 	img, err := cl.OpenImage(ctx, name, client.OpenImage{ReadOnly: true})
 	if err != nil {
@@ -383,8 +382,8 @@ func importRaw(ctx context.Context, inv *command.Invocation, cl *client.Client, 
 	return errors.Join(in.Publish(ctx), in.Close(ctx))
 }
 
-// IncomingImage is an image that all of a file is copied to, and that does not have its name yet. Until it
-// has, the same copy only checks what is there.
+// IncomingImage is a completely imported image that still has its temporary name. Until it is published, a repeated
+// import only verifies its contents.
 type IncomingImage struct {
 	*client.Image
 	cl          *client.Client
@@ -399,12 +398,12 @@ func (i *IncomingImage) Publish(ctx context.Context) error {
 	return os.RemoveAll(i.state) // there may be none
 }
 
-// Close gives an image up, also when nobody waits for the command any more.
+// Close releases the image, even if the command was canceled.
 func (i *IncomingImage) Close(ctx context.Context) error {
 	return i.Image.Close(context.WithoutCancel(ctx))
 }
 
-// CopyIn copies a file to a new image, or goes on with that.
+// CopyIn copies a file to a new image, or resumes an interrupted copy.
 func CopyIn(ctx context.Context, inv *command.Invocation, cl *client.Client, block uint32, file, name string) (*IncomingImage, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -419,7 +418,7 @@ func CopyIn(ctx context.Context, inv *command.Invocation, cl *client.Client, blo
 	if err := checkImageAbsent(ctx, cl, name); err != nil {
 		return nil, err
 	}
-	state := stateBeside(file)
+	state := transferStatePath(file)
 	_, broken := os.Stat(state)
 	_, err = cl.CreateImage(ctx, name+client.ImageIncoming, client.CreateImage{Size: n, BlockSize: block})
 	if err != nil && (broken != nil || !errors.Is(err, ashlar.Exist)) {

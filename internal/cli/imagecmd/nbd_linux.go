@@ -179,9 +179,8 @@ func (o *nbdOptions) remote() bool {
 	return o.listen != "" && host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
-// reached warns of who may use what is served, if neither a certificate nor the mode of a
-// socket decides that.
-func (o *nbdOptions) reached() string {
+// accessWarning returns a warning if neither a certificate nor the mode of a socket restricts the clients.
+func (o *nbdOptions) accessWarning() string {
 	if o.listen == "" || o.clients != "" {
 		return ""
 	}
@@ -221,7 +220,7 @@ func runNBDServe(ctx context.Context, inv *command.Invocation, o nbdOptions, nam
 	if err != nil {
 		return err
 	}
-	if who := o.reached(); who != "" {
+	if who := o.accessWarning(); who != "" {
 		fmt.Fprintf(inv.Err, "ashlar: %s\n", who)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -267,7 +266,7 @@ func (s serving) print(inv *command.Invocation) error {
 	return err
 }
 
-// nbdURI is what clients call an export.
+// nbdURI returns the URI under which clients reach an export.
 func nbdURI(a net.Addr, name string, secure bool) string {
 	u := url.URL{Scheme: "nbd", Host: a.String(), Path: "/" + name}
 	if secure {

@@ -17,7 +17,7 @@ func TestServingToEverybodyIsSaid(t *testing.T) {
 		{nbdOptions{listen: ":10809", cert: "srv.pem", clients: "ca.pem"}, ""},
 		{nbdOptions{socket: "/run/web.sock"}, ""},
 	} {
-		if got := c.o.reached(); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := c.o.accessWarning(); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: %q, want %q", c.o, got, c.want)
 		}
 	}

@@ -41,7 +41,7 @@ func CheckUnused(disk string, by map[fileID]string) error {
 	return f.Close()
 }
 
-// FileWriters returns who has which file open for writing, as far as this user may know.
+// FileWriters returns the writer of each file that is open for writing, as far as this user may see it.
 func FileWriters() map[fileID]string {
 	return byFileID(loopWriters(os.DirFS("/sys/block")), processWriters("/proc/[0-9]*"))
 }

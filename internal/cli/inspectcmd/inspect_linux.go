@@ -56,7 +56,7 @@ compares such a chunk with its other replicas before serving it.
 	return c
 }
 
-// inspectResult is what -json prints.
+// inspectResult is the JSON output of `inspect`.
 type inspectResult struct {
 	Reports []*inspect.Report `json:"reports"`
 	Totals  inspect.Totals    `json:"totals"`

@@ -88,7 +88,7 @@ without such a directory above it is accessible only to its owner.
 	return c
 }
 
-// rebuildResult is what -json prints.
+// rebuildResult is the JSON output of `inspect rebuild`.
 type rebuildResult struct {
 	*inspect.Scan
 	Files []*inspect.File `json:"files"`

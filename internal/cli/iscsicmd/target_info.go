@@ -35,7 +35,7 @@ does not change if you rename the image.
 	}
 }
 
-// unitInfo is a logical unit with what is behind it.
+// unitInfo is a logical unit with its backing image or file.
 type unitInfo struct {
 	admin.LUN
 	WWID    string `json:"wwid,omitempty"`
@@ -149,7 +149,7 @@ func printTarget(inv *command.Invocation, t *TargetInfo) {
 	}
 }
 
-// unitFlags says in words what is special about a unit.
+// unitFlags lists the settings of a logical unit that differ from the defaults.
 func unitFlags(l *admin.LUN) string {
 	var out []string
 	for _, f := range []struct {

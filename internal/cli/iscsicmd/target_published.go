@@ -38,29 +38,27 @@ that a removal has not finished.
 		Example: `  ashlar target published list
   ashlar target published list default -json`,
 		Args: command.Args(0, 1), ValidArgsFunction: inv.CompletePools,
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(conn *admin.Conn) error {
-				all, err := conn.PublishedImages(c.Context(), append(a, "")[0])
-				if err != nil {
-					return err
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, a []string) error {
+			all, err := conn.PublishedImages(ctx, append(a, "")[0])
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, all)
+			}
+			t := table.New("image", "initiator", "access")
+			for _, p := range all {
+				access := "read-write"
+				if p.Revoked {
+					access = "revoked"
+				} else if p.ReadOnly {
+					access = "read-only"
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, all)
-				}
-				t := table.New("image", "initiator", "access")
-				for _, p := range all {
-					access := "read-write"
-					if p.Revoked {
-						access = "revoked"
-					} else if p.ReadOnly {
-						access = "read-only"
-					}
-					t.Add(p.Image, p.Initiator, access)
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+				t.Add(p.Image, p.Initiator, access)
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 

@@ -133,7 +133,7 @@ func newTrustRetireCmd(inv *command.Invocation) *cobra.Command {
 		Long: `Disables authentication with the cluster secret. Afterwards, nodes and clients
 must use a certificate, and copies of the secret no longer grant access. You
 cannot undo this. A new cluster does it automatically, unless you installed it
-with --keep-secret. An upgraded cluster needs this command.
+with --keep-secret. "ashlar trust status" tells you whether the secret is retired.
 
 The command fails if a node has no certificate, or if a client is still
 connected with the secret. "ashlar trust status" lists them. Run the command as
@@ -164,18 +164,16 @@ browsers and clients of NFS over TLS. The certificate is not secret.
 		Example: `  ashlar trust authority > ashlar-ca.pem
   ashlar trust authority | openssl x509 -noout -text`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				t, err := a.Trust(c.Context())
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, map[string]string{"certificate": string(t.Certificate)})
-				}
-				_, err = inv.Out.Write(t.Certificate)
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			t, err := a.Trust(ctx)
+			if err != nil {
 				return err
-			})
-		},
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, map[string]string{"certificate": string(t.Certificate)})
+			}
+			_, err = inv.Out.Write(t.Certificate)
+			return err
+		}),
 	}
 }

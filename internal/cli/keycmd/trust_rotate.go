@@ -27,9 +27,9 @@ nodes and keys that must lose their access.
 
 Nodes and running clients get new certificates without an interruption, and
 clients update their key files. The command lists the nodes and keys that are
-absent, and the clients that are older than 0.16.0. The old CA stays valid until
-they have new certificates. With --force, the rotation finishes without them,
-and the command lists those that have lost their access.
+absent, and the clients that cannot renew their certificates. The old CA stays
+valid until they have new certificates. With --force, the rotation finishes
+without them, and the command lists those that have lost their access.
 
 If the cluster still accepts its secret, the command lists the users of the
 secret and changes nothing. Give them keys, and run "ashlar trust retire-secret".
@@ -45,9 +45,9 @@ fails. While a rotation is unfinished, the command continues it.
 		Example: `  ashlar trust rotate
   ashlar trust rotate --force`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error { return runTrustRotate(c.Context(), inv, a, force) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			return runTrustRotate(ctx, inv, a, force)
+		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "cut off the nodes and clients that have not renewed their certificates")
 	return c
@@ -154,23 +154,21 @@ metadata on reinstalled machines.
 		Example: `  ashlar trust secret | ssh safe 'umask 077; cat > secret'
   ashlar trust secret -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				if _, err := a.Trust(c.Context()); err != nil { // a removed node must not print an outdated secret
-					return err
-				}
-				secret, err := a.Secret(c.Context())
-				switch {
-				case err != nil:
-					return err
-				case len(secret) == 0:
-					return ashlar.E("get the cluster secret", ashlar.Permission, "", errors.New("only an administrator may read it"))
-				case inv.JSON:
-					return command.PrintJSON(inv.Out, map[string]string{"secret": string(secret)})
-				}
-				_, err = fmt.Fprintf(inv.Out, "%s\n", secret)
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			if _, err := a.Trust(ctx); err != nil { // a removed node must not print an outdated secret
 				return err
-			})
-		},
+			}
+			secret, err := a.Secret(ctx)
+			switch {
+			case err != nil:
+				return err
+			case len(secret) == 0:
+				return ashlar.E("get the cluster secret", ashlar.Permission, "", errors.New("only an administrator may read it"))
+			case inv.JSON:
+				return command.PrintJSON(inv.Out, map[string]string{"secret": string(secret)})
+			}
+			_, err = fmt.Fprintf(inv.Out, "%s\n", secret)
+			return err
+		}),
 	}
 }

@@ -68,7 +68,7 @@ func (o *lockOptions) addFlags(inv *command.Invocation, c *cobra.Command) {
 	})
 }
 
-// parse returns the mode and how long to wait; below 0 is for ever.
+// parse returns the mode and the timeout. A negative timeout means no limit.
 func (o *lockOptions) parse() (client.LockMode, time.Duration, error) {
 	mode, ok := ashlar.ParseLockMode(strings.ToUpper(o.mode))
 	if !ok {
@@ -84,7 +84,7 @@ func (o *lockOptions) parse() (client.LockMode, time.Duration, error) {
 	return mode, d, nil
 }
 
-// acquire gets a named lock, or says who has it.
+// acquire gets a named lock, or returns an error that names its holders.
 func (o *lockOptions) acquire(ctx context.Context, c *client.Client, name string) (*client.Lock, error) {
 	mode, wait, err := o.parse()
 	if err != nil {
@@ -114,8 +114,7 @@ func (o *lockOptions) acquire(ctx context.Context, c *client.Client, name string
 	return nil, heldByOthers(ctx, c, name)
 }
 
-// heldByOthers is why a named lock could not be had in time: somebody holds it,
-// or waits for it longer, or no master answers.
+// heldByOthers explains a timeout: another client holds the lock or has waited longer, or no master responds.
 func heldByOthers(ctx context.Context, c *client.Client, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, command.CallTimeout)
 	defer cancel()
@@ -149,7 +148,8 @@ func heldByOthers(ctx context.Context, c *client.Client, name string) error {
 		"wait longer with --timeout, or run `ashlar lock list %s` to see the holders and waiters", name)
 }
 
-// completeLocks offers the locks there are, or one by name before a command.
+// completeLocks offers the existing locks. With names, it offers only named locks, and only before the command to
+// run.
 func completeLocks(inv *command.Invocation, names bool) func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return func(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if names && len(a) > 0 {
@@ -230,7 +230,7 @@ func entryOfLock(s *client.LockStatus) lockEntry {
 	return e
 }
 
-// span is the range of a lock for people.
+// span formats the byte range of a lock.
 func (e *lockEntry) span() string {
 	switch {
 	case e.Kind == "name" || e.Kind == "flock":
@@ -300,7 +300,7 @@ func runLockList(ctx context.Context, inv *command.Invocation, only []string) er
 	if len(only) > 0 && len(entries) == 0 {
 		return cmderr.Hintf(command.Failf(ashlar.NotExist, "no client holds or waits for the lock %s", strings.Join(only, ", ")), "run `ashlar lock list` to see all locks")
 	}
-	entries = besideEachOther(entries)
+	entries = holdersBeforeWaiters(entries)
 	if inv.JSON {
 		return command.PrintJSON(inv.Out, entries)
 	}
@@ -308,8 +308,8 @@ func runLockList(ctx context.Context, inv *command.Invocation, only []string) er
 	return nil
 }
 
-// besideEachOther puts whoever waits for a lock below those who hold it.
-func besideEachOther(entries []lockEntry) []lockEntry {
+// holdersBeforeWaiters lists the waiters of each lock directly below its holders.
+func holdersBeforeWaiters(entries []lockEntry) []lockEntry {
 	type what struct {
 		lock  ashlar.Name
 		inode uint64

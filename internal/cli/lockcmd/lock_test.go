@@ -35,7 +35,7 @@ func TestAListOfLocksShowsOwnersAndWaitersOfEverySort(t *testing.T) {
 	for _, s := range someLocks() {
 		entries = append(entries, entryOfLock(&s))
 	}
-	entries = besideEachOther(entries)
+	entries = holdersBeforeWaiters(entries)
 	var out bytes.Buffer
 	printLocks(command.NewInvocation(command.Stdio{Out: &out}), entries)
 	since := time.Unix(1, 0).Local().Format(time.DateTime)

@@ -31,23 +31,21 @@ ID is the client's session number, as in "ashlar lock list".
 		Example: `  ashlar export clients
   ashlar export clients -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(s *admin.Conn) error {
-				all, err := s.ExportClients(c.Context())
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, all)
-				}
-				t := table.New("id", "client", "protocol", "address", "gateway", "open", "locked", "delegated", "lease")
-				for _, x := range all {
-					t.Add(uint64(x.ID), x.From, x.Protocol, x.At, cmp.Or(table.Ref(table.Gateway, x.Gateway), table.Of("-")), x.OpenFiles, x.LockedFiles, x.Delegations, leaseOf(x))
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, _ []string) error {
+			all, err := s.ExportClients(ctx)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, all)
+			}
+			t := table.New("id", "client", "protocol", "address", "gateway", "open", "locked", "delegated", "lease")
+			for _, x := range all {
+				t.Add(uint64(x.ID), x.From, x.Protocol, x.At, cmp.Or(table.Ref(table.Gateway, x.Gateway), table.Of("-")), x.OpenFiles, x.LockedFiles, x.Delegations, leaseOf(x))
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 
@@ -114,22 +112,14 @@ func runExportEvict(ctx context.Context, inv *command.Invocation, arg string) er
 	})
 }
 
-// CompleteExportClients offers their addresses.
+// CompleteExportClients offers the addresses of the NFS clients.
 func CompleteExportClients(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, a []string, _ string) (out []string, _ cobra.ShellCompDirective) {
-		if len(a) > 0 {
-			return nil, cobra.ShellCompDirectiveNoFileComp
+	return inv.CompleteFirst(func(ctx context.Context, conn *admin.Conn) (names []string, err error) {
+		all, err := conn.ExportClients(ctx)
+		for _, x := range all {
+			names = append(names, x.From)
 		}
-		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-		defer cancel()
-		_ = inv.Admin(func(s *admin.Conn) error { // without an answer there is nothing to offer
-			all, err := s.ExportClients(ctx)
-			for _, x := range all {
-				out = append(out, x.From)
-			}
-			return err
-		})
-		slices.Sort(out)
-		return slices.Compact(out), cobra.ShellCompDirectiveNoFileComp
-	}
+		slices.Sort(names)
+		return slices.Compact(names), err
+	})
 }

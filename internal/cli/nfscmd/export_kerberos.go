@@ -49,15 +49,13 @@ Kerberos keytab. The keys themselves are not shown.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 			Example: "  ashlar export keytab list\n  ashlar export keytab list -json",
 			Args:    command.Args(0, 0),
-			RunE: func(c *cobra.Command, _ []string) error {
-				return inv.Admin(func(s *admin.Conn) error {
-					keys, err := keytabKeys(c.Context(), s)
-					if err != nil {
-						return err
-					}
-					return printKeytab(inv, keys)
-				})
-			},
+			RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, _ []string) error {
+				keys, err := keytabKeys(ctx, s)
+				if err != nil {
+					return err
+				}
+				return printKeytab(inv, keys)
+			}),
 		},
 		&cobra.Command{
 			Use: "remove", Short: "remove the keytab",
@@ -67,18 +65,16 @@ immediately.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 			Example: "  ashlar export keytab remove\n  ashlar --cluster ./try/client.toml export keytab remove",
 			Args:    command.Args(0, 0),
-			RunE: func(c *cobra.Command, _ []string) error {
-				return inv.Admin(func(s *admin.Conn) error {
-					err := admin.RemoveKeytab(c.Context(), s)
-					if err == nil {
-						err = s.AwaitExports(c.Context())
-					}
-					if err == nil {
-						inv.Sayf("removed the keytab; the gateways no longer accept Kerberos tickets")
-					}
-					return err
-				})
-			},
+			RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, _ []string) error {
+				err := admin.RemoveKeytab(ctx, s)
+				if err == nil {
+					err = s.AwaitExports(ctx)
+				}
+				if err == nil {
+					inv.Sayf("removed the keytab; the gateways no longer accept Kerberos tickets")
+				}
+				return err
+			}),
 		})
 }
 
@@ -138,7 +134,7 @@ func printKeytab(inv *command.Invocation, keys []krb5.Key) error {
 	return nil
 }
 
-// warnOfNoKeytab says so if exports ask for Kerberos, and gateways can not serve it.
+// warnOfNoKeytab prints a warning if exports require Kerberos and the gateways have no keytab.
 func warnOfNoKeytab(ctx context.Context, inv *command.Invocation, f *command.Files, exports ...admin.Export) {
 	if !slices.ContainsFunc(exports, func(e admin.Export) bool {
 		return slices.ContainsFunc(e.Rules, func(r admin.ExportRule) bool { return r.Sec != "" })
@@ -205,21 +201,19 @@ slash, the gateways then search their own accounts.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 			Example: "  ashlar export principal remove alice@EXAMPLE.COM\n  ashlar export principal remove host/backup.example.com@EXAMPLE.COM",
 			Args:    command.Args(1, 1), ValidArgsFunction: CompletePrincipals(inv),
-			RunE: func(c *cobra.Command, a []string) error {
-				return inv.Admin(func(s *admin.Conn) error {
-					err := admin.RemovePrincipal(c.Context(), s, a[0])
-					if err == nil {
-						err = s.AwaitExports(c.Context())
-					}
-					if errors.Is(err, ashlar.NotExist) {
-						return cmderr.Hintf(err, "run `ashlar export principal list` to see the mappings")
-					}
-					if err == nil {
-						inv.Sayf("removed the mapping of %s", a[0])
-					}
-					return err
-				})
-			},
+			RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, a []string) error {
+				err := admin.RemovePrincipal(ctx, s, a[0])
+				if err == nil {
+					err = s.AwaitExports(ctx)
+				}
+				if errors.Is(err, ashlar.NotExist) {
+					return cmderr.Hintf(err, "run `ashlar export principal list` to see the mappings")
+				}
+				if err == nil {
+					inv.Sayf("removed the mapping of %s", a[0])
+				}
+				return err
+			}),
 		})
 }
 
@@ -276,21 +270,13 @@ func runPrincipalList(ctx context.Context, inv *command.Invocation) error {
 	})
 }
 
-// CompletePrincipals offers those that were added.
+// CompletePrincipals offers the mapped Kerberos principals.
 func CompletePrincipals(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, a []string, _ string) (out []string, _ cobra.ShellCompDirective) {
-		if len(a) > 0 {
-			return nil, cobra.ShellCompDirectiveNoFileComp
+	return inv.CompleteFirst(func(ctx context.Context, conn *admin.Conn) (names []string, err error) {
+		all, err := admin.ReadPrincipals(ctx, conn)
+		for _, p := range all {
+			names = append(names, p.Name)
 		}
-		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-		defer cancel()
-		_ = inv.Admin(func(s *admin.Conn) error { // without an answer there is nothing to offer
-			all, err := admin.ReadPrincipals(ctx, s)
-			for _, p := range all {
-				out = append(out, p.Name)
-			}
-			return err
-		})
-		return out, cobra.ShellCompDirectiveNoFileComp
-	}
+		return names, err
+	})
 }

@@ -1,6 +1,7 @@
 package nfscmd
 
 import (
+	"context"
 	"path"
 	"slices"
 	"strings"
@@ -34,30 +35,28 @@ nodes can use them. It does not show the secret paths.
 		Example: `  ashlar export published list
   ashlar export published list -json`,
 		Args: command.Args(0, 0), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(conn *admin.Conn) error {
-				all, err := admin.ReadPublishedDirectories(c.Context(), conn)
-				if err != nil {
-					return err
-				}
-				t := table.New("directory", "node", "access", "from")
-				for i, p := range all {
-					all[i].Secret = ""
-					access, from := "read-only", []string(nil)
-					for _, r := range p.Rules {
-						if from = append(from, r.To); !r.ReadOnly {
-							access = "read-write"
-						}
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, _ []string) error {
+			all, err := admin.ReadPublishedDirectories(ctx, conn)
+			if err != nil {
+				return err
+			}
+			t := table.New("directory", "node", "access", "from")
+			for i, p := range all {
+				all[i].Secret = ""
+				access, from := "read-only", []string(nil)
+				for _, r := range p.Rules {
+					if from = append(from, r.To); !r.ReadOnly {
+						access = "read-write"
 					}
-					t.Add(p.Volume+":"+p.Path, p.Client, access, strings.Join(from, ","))
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, all)
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+				t.Add(p.Volume+":"+p.Path, p.Client, access, strings.Join(from, ","))
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, all)
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 

@@ -108,7 +108,7 @@ func tierState(t report.TierStatus) table.Cell {
 	return table.State(table.Good, t.State)
 }
 
-// printTierLayout prints a tier's settings, and what follows from them.
+// printTierLayout prints a tier's settings and their consequences.
 func printTierLayout(inv *command.Invocation, t report.TierStatus) {
 	settings := admin.TierOptionsOf(t)
 	if settings.Code == (admin.TierCode{}) {

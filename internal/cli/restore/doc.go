@@ -1,3 +1,3 @@
-// Package restore has what the restores from a snapshot, the trash and a backup share: replacing an existing
+// Package restore has the steps that the restores from a snapshot, the trash and a backup share: replacing an existing
 // file, and the warnings about restored files.
 package restore

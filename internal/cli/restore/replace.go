@@ -50,7 +50,7 @@ type Replacement struct {
 	force   bool
 	Target  command.VolumePath
 	Current fs.FileInfo        // nil if the target does not exist
-	Beside  command.VolumePath // where the caller must restore the file; the target if that does not exist
+	Staging command.VolumePath // where the caller must restore the file; the target if that does not exist
 }
 
 // PlanReplacement checks that a restored file may replace a target.
@@ -58,9 +58,9 @@ func PlanReplacement(ctx context.Context, inv *command.Invocation, target comman
 	p := &Replacement{inv: inv, force: force, Target: target}
 	err := inv.AtPath(ctx, target.Text, func(v *client.Volume, _ command.VolumePath) (err error) {
 		if p.Current, err = v.Lstat(target.Name); errors.Is(err, fs.ErrNotExist) {
-			p.Beside, err = target, nil
+			p.Staging, err = target, nil
 		} else if err == nil {
-			p.Beside = RestoredName(target, false, func(r command.VolumePath) bool { _, err := v.Lstat(r.Name); return err != nil })
+			p.Staging = RestoredName(target, false, func(r command.VolumePath) bool { _, err := v.Lstat(r.Name); return err != nil })
 		}
 		return err
 	})
@@ -107,18 +107,18 @@ func (p *Replacement) Finish(ctx context.Context, discard bool) error {
 		return nil
 	}
 	return p.inv.AtPath(ctx, p.Target.Text, func(v *client.Volume, _ command.VolumePath) error {
-		err := v.ReplaceWithRestored(p.Beside.Name, p.Target.Name, p.force)
+		err := v.ReplaceWithRestored(p.Staging.Name, p.Target.Name, p.force)
 		if err == nil {
 			return v.Sync()
 		}
 		widening, widens := errors.AsType[*client.WideningError](err)
 		// The copy loses its permissions first, so that nobody can read it in the trash.
-		if discard && widens && v.Lchmod(p.Beside.Name, 0) == nil && v.Remove(p.Beside.Name) == nil {
+		if discard && widens && v.Lchmod(p.Staging.Name, 0) == nil && v.Remove(p.Staging.Name) == nil {
 			return ExplainWidening(p.Target.Volume, widening)
 		} else if widens {
 			err = command.Failf(ashlar.Conflict, "more users could access it (%s)", widening.Files[0].Change)
 		}
-		return cmderr.Hintf(fmt.Errorf("the file was restored as %s, and has not replaced the current file: %w", ashlar.Printable(p.Beside.Text), err),
-			"to copy its contents into the current file, run `ashlar fs snapshot --replace %s %s`", command.ShellQuoted(p.Beside.Text), command.ShellQuoted(p.Target.Text))
+		return cmderr.Hintf(fmt.Errorf("the file was restored as %s, and has not replaced the current file: %w", ashlar.Printable(p.Staging.Text), err),
+			"to copy its contents into the current file, run `ashlar fs snapshot --replace %s %s`", command.ShellQuoted(p.Staging.Text), command.ShellQuoted(p.Target.Text))
 	})
 }

@@ -82,9 +82,9 @@ func newBucketProxyStatusCmd(inv *command.Invocation) *cobra.Command {
 		Long:    "Shows the trusted proxies.\n\n" + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar bucket proxy status\n  ashlar bucket proxy status -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error { return printProxies(c.Context(), inv, a) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			return printProxies(ctx, inv, a)
+		}),
 	}
 }
 
@@ -97,9 +97,5 @@ func printProxies(ctx context.Context, inv *command.Invocation, a *admin.Conn) e
 	for _, p := range networks {
 		texts = append(texts, p.String())
 	}
-	if inv.JSON {
-		return command.PrintJSON(inv.Out, map[string][]string{"trusted_proxies": texts})
-	}
-	inv.Sayf("trusted proxies: %s", command.OrNone(strings.Join(texts, " ")))
-	return nil
+	return inv.PrintResult(map[string][]string{"trusted_proxies": texts}, "trusted proxies: %s", command.OrNone(strings.Join(texts, " ")))
 }

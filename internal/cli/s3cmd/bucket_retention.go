@@ -63,9 +63,9 @@ func newBucketRetentionStatusCmd(inv *command.Invocation) *cobra.Command {
 		Long:    "Shows the longest retention period that a new object lock can have.\n\n" + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar bucket retention status\n  ashlar bucket retention status -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error { return printMaxRetention(c.Context(), inv, a) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			return printMaxRetention(ctx, inv, a)
+		}),
 	}
 }
 
@@ -74,9 +74,5 @@ func printMaxRetention(ctx context.Context, inv *command.Invocation, a *admin.Co
 	if err != nil {
 		return err
 	}
-	if inv.JSON {
-		return command.PrintJSON(inv.Out, map[string]uint32{"max_days": days})
-	}
-	inv.Sayf("maximum retention of new object locks, in days: %d", days)
-	return nil
+	return inv.PrintResult(map[string]uint32{"max_days": days}, "maximum retention of new object locks, in days: %d", days)
 }

@@ -90,16 +90,11 @@ func changeSMBServer(ctx context.Context, inv *command.Invocation, done string, 
 
 // Complete offers names for a first argument.
 func Complete(inv *command.Invocation, names func(*admin.SMB) []string) cobra.CompletionFunc {
-	return func(c *cobra.Command, a []string, _ string) (out []string, _ cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-		defer cancel()
-		_ = inv.Admin(func(docs *admin.Conn) error { // without an answer there is nothing to offer
-			all, err := admin.ReadSMB(ctx, docs)
-			if err == nil && len(a) == 0 {
-				out = names(all)
-			}
-			return err
-		})
-		return out, cobra.ShellCompDirectiveNoFileComp
-	}
+	return inv.CompleteFirst(func(ctx context.Context, conn *admin.Conn) ([]string, error) {
+		all, err := admin.ReadSMB(ctx, conn)
+		if err != nil {
+			return nil, err
+		}
+		return names(all), nil
+	})
 }

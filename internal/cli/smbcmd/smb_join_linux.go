@@ -13,7 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
-// administratorFlags gives a command the flags that say who acts in a domain. read refuses where that can not be done.
+// administratorFlags adds the flags for a domain administrator's credentials. read fails if they cannot be used here.
 func administratorFlags(inv *command.Invocation, c *cobra.Command) (read func(*command.Files) (smb.Administrator, error)) {
 	user, password := c.Flags().String("user", "Administrator", "domain account that is allowed to add and remove computers"), passwordFlag(inv, c)
 	return func(f *command.Files) (by smb.Administrator, err error) {

@@ -1,6 +1,7 @@
 package smbcmd
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -63,15 +64,13 @@ copy files that the user may not read or write, also add
 		Example: `  ashlar smb privilege grant alice
   ashlar smb privilege grant '@OFFICE\Domain Admins' SeSecurityPrivilege`,
 		Args: command.Args(1, -1), ValidArgsFunction: completePrivileges(inv, UserNames),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(s *admin.Conn) error {
-				if err := admin.GrantSMBPrivileges(c.Context(), s, a[0], a[1:]...); err != nil {
-					return err
-				}
-				inv.Sayf("granted the privileges to %s; they apply from the next login", a[0])
-				return smbInForce(c.Context(), inv)
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, a []string) error {
+			if err := admin.GrantSMBPrivileges(ctx, s, a[0], a[1:]...); err != nil {
+				return err
+			}
+			inv.Sayf("granted the privileges to %s; they apply from the next login", a[0])
+			return smbInForce(ctx, inv)
+		}),
 	}
 }
 
@@ -83,23 +82,21 @@ func newSMBPrivilegeListCmd(inv *command.Invocation) *cobra.Command {
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar smb privilege list\n  ashlar smb privilege list -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				all, err := admin.ReadSMB(c.Context(), a)
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, append([]admin.SMBGrant{}, all.Grants...))
-				}
-				t := table.New("name", "privileges")
-				for _, grant := range all.Grants {
-					t.Add(grant.Name, strings.Join(grant.Privileges, ", "))
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			all, err := admin.ReadSMB(ctx, a)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, append([]admin.SMBGrant{}, all.Grants...))
+			}
+			t := table.New("name", "privileges")
+			for _, grant := range all.Grants {
+				t.Add(grant.Name, strings.Join(grant.Privileges, ", "))
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 
@@ -112,18 +109,16 @@ them. The user, or the members of the group, are disconnected.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 		Example: "  ashlar smb privilege revoke alice\n  ashlar smb privilege revoke @staff SeRestorePrivilege",
 		Args:    command.Args(1, -1), ValidArgsFunction: completePrivileges(inv, GrantNames),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(s *admin.Conn) error {
-				err := admin.RevokeSMBPrivileges(c.Context(), s, a[0], a[1:]...)
-				if errors.Is(err, ashlar.NotExist) {
-					return cmderr.Hintf(err, "run `ashlar smb privilege list` to see who has privileges")
-				}
-				if err != nil {
-					return err
-				}
-				inv.Sayf("revoked the privileges from %s", a[0])
-				return smbInForce(c.Context(), inv)
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, a []string) error {
+			err := admin.RevokeSMBPrivileges(ctx, s, a[0], a[1:]...)
+			if errors.Is(err, ashlar.NotExist) {
+				return cmderr.Hintf(err, "run `ashlar smb privilege list` to see who has privileges")
+			}
+			if err != nil {
+				return err
+			}
+			inv.Sayf("revoked the privileges from %s", a[0])
+			return smbInForce(ctx, inv)
+		}),
 	}
 }

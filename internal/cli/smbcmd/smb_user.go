@@ -26,7 +26,7 @@ const (
 	passwordHelp = "Without --password-file, the password is read from " + PasswordEnv + ", or else\nfrom the terminal or standard input.\n\n"
 )
 
-// passwordFlag gives a command what passwordHelp tells of.
+// passwordFlag adds the flag that passwordHelp describes.
 func passwordFlag(inv *command.Invocation, c *cobra.Command) (read func(user string) (string, error)) {
 	file := c.Flags().String("password-file", "", "read the password from this file")
 	return func(user string) (string, error) {
@@ -189,25 +189,23 @@ are not included.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar smb user list\n  ashlar smb user list -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				all, err := admin.ReadSMB(c.Context(), a)
-				if err != nil {
-					return err
-				}
-				objects := []map[string]string{}
-				t := table.New("name")
-				for _, u := range all.Users {
-					t.Add(u.Name)
-					objects = append(objects, map[string]string{"name": u.Name})
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, objects)
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			all, err := admin.ReadSMB(ctx, a)
+			if err != nil {
+				return err
+			}
+			objects := []map[string]string{}
+			t := table.New("name")
+			for _, u := range all.Users {
+				t.Add(u.Name)
+				objects = append(objects, map[string]string{"name": u.Name})
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, objects)
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 
@@ -223,19 +221,17 @@ The user's files remain. So does the Unix account, unless the gateways created i
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 		Example: "  ashlar smb user remove alice\n  ashlar --cluster ./try/client.toml smb user remove bob",
 		Args:    command.Args(1, 1), ValidArgsFunction: Complete(inv, UserNames),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(s *admin.Conn) error {
-				err := admin.RemoveSMBUser(c.Context(), s, a[0])
-				if errors.Is(err, ashlar.NotExist) {
-					return cmderr.Hintf(err, "run `ashlar smb user list` to see the users")
-				}
-				if err != nil {
-					return err
-				}
-				inv.Sayf("removed SMB user %s", a[0])
-				return smbInForce(c.Context(), inv)
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, a []string) error {
+			err := admin.RemoveSMBUser(ctx, s, a[0])
+			if errors.Is(err, ashlar.NotExist) {
+				return cmderr.Hintf(err, "run `ashlar smb user list` to see the users")
+			}
+			if err != nil {
+				return err
+			}
+			inv.Sayf("removed SMB user %s", a[0])
+			return smbInForce(ctx, inv)
+		}),
 	}
 }
 

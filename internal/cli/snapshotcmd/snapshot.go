@@ -171,7 +171,7 @@ The snapshot appears as /.snapshots/@GMT-TIME in the volume. If you give a NAME,
 	}
 }
 
-// listedSnapshot is what `snapshot list` prints with --json.
+// listedSnapshot is one snapshot in the JSON output of `snapshot list`.
 type listedSnapshot struct {
 	client.VolumeSnapshot
 	FreesAtMost *uint64 `json:"frees_at_most_bytes,omitempty"`
@@ -301,7 +301,7 @@ the command deletes nothing.
 	return c
 }
 
-// addSnapshotConsent adds --force, and --yes, which is its name in release 0.10.0.
+// addSnapshotConsent adds --force, and its synonym --yes.
 func addSnapshotConsent(c *cobra.Command, force *bool, usage string) {
 	c.Flags().BoolVar(force, "force", false, usage)
 	c.Flags().BoolVar(force, "yes", false, "same as --force")

@@ -107,7 +107,7 @@ func runEvents(ctx context.Context, inv *command.Invocation, o eventsOptions) er
 	})
 }
 
-// eventText is an event in one line. What the masters have verified comes before any word of the client's.
+// eventText formats an event as one line. The facts that the masters have verified come before the client's own text.
 func eventText(e *admin.Event) string {
 	who := "-"
 	if e.Key != "" {

@@ -167,7 +167,7 @@ func firstGroupsWait(timeout time.Duration) func(now time.Time) bool {
 	}
 }
 
-// awaited says what keeps redundancy from being full; st is nil if nobody said.
+// awaited describes why redundancy is not full yet. st is nil if no leader has responded.
 func awaited(st *report.Status) string {
 	if st == nil {
 		return "no leader has responded"
@@ -181,8 +181,8 @@ func awaited(st *report.Status) string {
 	return "some nodes have not reported to the leader yet"
 }
 
-// leaderless says what can be said without a leader, and fails with the exit
-// status of an unreachable cluster.
+// leaderless prints the state of the masters without a leader, and fails with the exit status of an unreachable
+// cluster.
 func leaderless(ctx context.Context, inv *command.Invocation, a *admin.Conn, cause error) error {
 	s := health.WithoutLeader(ctx, a, cause).Leaderless
 	if inv.JSON {
@@ -283,13 +283,13 @@ func printMasters(inv *command.Invocation, st *report.Status) {
 		case m.Learner:
 			role = "learner"
 		}
-		t.Add(table.Ref(table.Node, m.Name), m.Addr, role, upOrDown(m.Alive), behind(st.Committed, m.Match))
+		t.Add(table.Ref(table.Node, m.Name), m.Addr, role, upOrDown(m.Alive), entriesBehind(st.Committed, m.Match))
 	}
 	inv.PrintTable(t)
 }
 
-// behind tells how many log entries a master lacks.
-func behind(committed, match uint64) uint64 {
+// entriesBehind returns the number of log entries that a master lacks.
+func entriesBehind(committed, match uint64) uint64 {
 	if match >= committed {
 		return 0
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/report"
 )
 
-// whyNouns are what can be asked about beside a path; each takes one name.
+// whyNouns has the kinds of objects other than paths. Each takes one name.
 var whyNouns = map[string]func(context.Context, *why, string) error{
 	"pg": whyGroup, "disk": whyDisk, "node": whyNode, "image": whyImage,
 }
@@ -217,7 +217,7 @@ func whyNode(ctx context.Context, w *why, arg string) error {
 	return nil
 }
 
-// fileWhy is what is printed of a file as JSON.
+// fileWhy is the JSON output for a file.
 type fileWhy struct {
 	Path      ashlar.Name  `json:"path"`
 	Inode     ashlar.Inode `json:"inode"`
@@ -231,13 +231,13 @@ type fileWhy struct {
 	*report.Explanation
 }
 
-// typeWords are what files are called.
+// typeWords names the file types.
 var typeWords = map[ashlar.FileType]string{
 	ashlar.TypeFile: "file", ashlar.TypeDir: "directory", ashlar.TypeSymlink: "symbolic link", ashlar.TypeFIFO: "fifo",
 	ashlar.TypeChar: "character device", ashlar.TypeBlock: "block device", ashlar.TypeSocket: "socket",
 }
 
-// rangeWhy is what one group has of a file.
+// rangeWhy is the part of a file that one group stores.
 type rangeWhy struct {
 	Group  ashlar.PGID `json:"group"`
 	Chunks string      `json:"chunks"` // "0-3,8"

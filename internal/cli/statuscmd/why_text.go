@@ -13,7 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/report"
 )
 
-// notableMax is how many placement groups are told about without --groups.
+// notableMax is the number of placement groups that are listed without --groups.
 const notableMax = 10
 
 func (w *why) printFile(f *fileWhy) {
@@ -49,7 +49,7 @@ func shorten(s string) string {
 	return s[:strings.LastIndexByte(s[:shortenMax], ',')] + ",..."
 }
 
-// notable tells whether a group is to be told about unasked.
+// notable reports whether a group is listed without --groups.
 func notable(gr *report.GroupWhy) bool {
 	return gr.State != "ok" || len(gr.Moves) > 0 || gr.IfLosesAll || gr.IfLost == "unavailable" || gr.IfLost == "read-only"
 }
@@ -88,7 +88,7 @@ func (w *why) printGroups(e *report.Explanation) {
 	w.printLeft(e)
 }
 
-// sentence says what the state of a group means.
+// sentence explains the state of a group.
 func sentence(gr *report.GroupWhy) string {
 	inSync := 0
 	for _, m := range gr.Members {
@@ -186,7 +186,7 @@ func moveLine(m *report.MoveWhy) string {
 	return s
 }
 
-// ifLost says what would become of one group.
+// ifLost describes the state of one group after an assumed loss.
 func ifLost(gr *report.GroupWhy) string {
 	switch {
 	case gr.IfLost == "":
@@ -205,7 +205,7 @@ func ifLost(gr *report.GroupWhy) string {
 	return fmt.Sprintf("if lost: the group would continue with %d replicas", gr.IfCopies)
 }
 
-// printLeft sums up what is to be copied.
+// printLeft prints the amount of data that remains to be copied.
 func (w *why) printLeft(e *report.Explanation) {
 	left, n := uint64(0), 0
 	for _, gr := range e.Groups {
@@ -233,7 +233,7 @@ func isAre(n int) string {
 	return " are"
 }
 
-// diskWords say what the state of a disk means.
+// diskWords explains the states of a disk.
 var diskWords = map[string]string{
 	"ok":       "is in service",
 	"silent":   "is still in service, but its node has not reported recently",
@@ -327,7 +327,7 @@ func damageIfLost(e *report.Explanation) (lines []string) {
 	return lines
 }
 
-// printLost says what would become of everything asked about.
+// printLost prints the effects of an assumed loss.
 func (w *why) printLost(e *report.Explanation) {
 	l := e.Lost
 	if l == nil {

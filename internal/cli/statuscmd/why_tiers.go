@@ -39,7 +39,7 @@ func (w *why) printTiers(e *report.Explanation) {
 	}
 }
 
-// shardsIfLost says what an assumed loss would do to the shard sets.
+// shardsIfLost describes the effects of an assumed loss on the shard sets.
 func shardsIfLost(e *report.Explanation) (lines []string) {
 	for _, t := range e.Tiers {
 		for _, c := range []counted{

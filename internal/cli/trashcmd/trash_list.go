@@ -69,23 +69,21 @@ size is the sum of the file sizes, including holes.
 		Example: `  ashlar trash status
   ashlar trash status -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *report.Status) error {
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, TrashRows(st))
+		RunE: inv.RunStatus(func(st *report.Status) error {
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, TrashRows(st))
+			}
+			t := table.New("trash of", "keep", "entries", "size").WithHidden("volume-name", "pool-name")
+			for _, r := range TrashRows(st) {
+				name, pool := table.Of(r.name()), r.Pool
+				if r.Volume != "" {
+					name, pool = table.Ref(table.Volume, r.Volume), ""
 				}
-				t := table.New("trash of", "keep", "entries", "size").WithHidden("volume-name", "pool-name")
-				for _, r := range TrashRows(st) {
-					name, pool := table.Of(r.name()), r.Pool
-					if r.Volume != "" {
-						name, pool = table.Ref(table.Volume, r.Volume), ""
-					}
-					t.Add(name, command.TrashRetentionText(r.Retention), r.Entries, table.Size(r.Bytes), r.Volume, pool)
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+				t.Add(name, command.TrashRetentionText(r.Retention), r.Entries, table.Size(r.Bytes), r.Volume, pool)
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 

@@ -149,7 +149,7 @@ func restoreDeletedOver(ctx context.Context, inv *command.Invocation, s *trashSe
 			return restore.ExplainWidening(f.Volume, &client.WideningError{Files: []client.WidenedFile{{Path: file.Path, Change: change}}})
 		}
 		f.ID = file.ID
-		done, err := conn.RestoreTrash(ctx, f, admin.RestoreOptions{To: "/" + p.Beside.Name})
+		done, err := conn.RestoreTrash(ctx, f, admin.RestoreOptions{To: "/" + p.Staging.Name})
 		if err == nil {
 			err = p.Finish(ctx, false)
 		}

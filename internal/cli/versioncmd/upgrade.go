@@ -21,8 +21,8 @@ import (
 func NewUpgrade(inv *command.Invocation) *cobra.Command {
 	return command.NewGroup("upgrade", "follow and finish an upgrade",
 		`You upgrade a cluster by installing the new release on all nodes and restarting
-them together. Some features stay off until you run "ashlar upgrade finish".
-You cannot downgrade.`,
+them together. Then check the releases with "ashlar upgrade status", which also
+tells you if you must run "ashlar upgrade finish". You cannot downgrade.`,
 		"  ashlar upgrade status\n  ashlar upgrade finish", newUpgradeStatusCmd(inv), newUpgradeFinishCmd(inv))
 }
 
@@ -36,9 +36,9 @@ administrators see all clients.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar upgrade status\n  ashlar upgrade status -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error { return runUpgradeStatus(c.Context(), inv, a) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			return runUpgradeStatus(ctx, inv, a)
+		}),
 	}
 }
 
@@ -48,18 +48,6 @@ func runUpgradeStatus(ctx context.Context, inv *command.Invocation, a *admin.Con
 		return err
 	}
 	u := st.Upgrade
-	if u == nil { // the leader is not upgraded yet
-		nodes, err := a.Nodes(ctx)
-		if err != nil {
-			return err
-		}
-		u = &report.UpgradeStatus{Releases: map[string]string{}}
-		for _, n := range nodes {
-			if u.Releases[n.Name] = cmp.Or(n.Release, "unknown"); n.Release == "" || strings.HasPrefix(n.Release, "before") {
-				u.Outdated = append(u.Outdated, n.Name)
-			}
-		}
-	}
 	if inv.JSON {
 		return command.PrintJSON(inv.Out, struct {
 			*report.UpgradeStatus
@@ -90,24 +78,18 @@ func newUpgradeFinishCmd(inv *command.Invocation) *cobra.Command {
 		Use: "finish", Short: "turn on the formats of the new release, permanently",
 		Long: `Turns on the features and protections that need the new release on every node.
 You cannot undo this: afterwards, the cluster refuses nodes whose release lacks
-them. Mounts and other clients with an older release keep working.
+them. Running mounts and other clients keep working.
 
 The command fails, and changes nothing, if a node still lacks them.
 
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar upgrade finish\n  ashlar upgrade finish -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				if err := a.FinishUpgrade(c.Context()); err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, map[string]bool{"finished": true})
-				}
-				inv.Sayf("the upgrade is finished")
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			if err := a.FinishUpgrade(ctx); err != nil {
+				return err
+			}
+			return inv.PrintResult(map[string]bool{"finished": true}, "the upgrade is finished")
+		}),
 	}
 }

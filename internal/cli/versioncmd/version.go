@@ -43,11 +43,7 @@ identifies the commit.
 
 func runVersion(inv *command.Invocation) error {
 	v := Current()
-	if inv.JSON {
-		return command.PrintJSON(inv.Out, v)
-	}
-	inv.Sayf("ashlar %s (commit %s, %s)", v.Version, command.OrNone(v.Commit), v.Go)
-	return nil
+	return inv.PrintResult(v, "ashlar %s (commit %s, %s)", v.Version, command.OrNone(v.Commit), v.Go)
 }
 
 // Current is the version of this binary.
