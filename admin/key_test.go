@@ -67,7 +67,7 @@ func (c cluster) testProvisioningKey(t *testing.T) {
 	c.Check(err)
 	c.Check(v.Mkdir("a", 0o755))
 	c.Check(v.SetQuota("a", client.Limits{Bytes: new(uint64(1 << 20))}))
-	c.Check(v.SnapshotTree("a", "b", client.TreeOptions{NotAtomic: func(err error) { t.Error(err) }}))
+	c.Check(v.Snapshot("a", "b", nil))
 	c.Check(v.Rename("a", "c"))
 	c.Check(v.RemoveAll("c"))
 }

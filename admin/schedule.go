@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // ScheduleDocuments is the name prefix of the documents schedule/NAME. Each of them holds a
@@ -20,10 +21,10 @@ const ScheduleDocuments = "schedule/"
 const (
 	SchedulesMax    = 256 // schedules in a cluster
 	ScheduleNameMax = 32  // bytes of a name
-	// ScheduledFileMax and ScheduledImageMax limit the snapshots that all schedules together retain
-	// of one file or image. They leave some capacity for manual snapshots.
-	ScheduledFileMax  = 1000
-	ScheduledImageMax = 240
+	// ScheduledVolumeMax and ScheduledImageMax limit the snapshots that all schedules together retain
+	// of one volume or image. They leave capacity for manual snapshots, backups and rollbacks.
+	ScheduledVolumeMax = wire.SnapshotsMax - 100
+	ScheduledImageMax  = 240
 )
 
 // Schedule makes the cluster take periodic snapshots of a file, a directory tree or an image, and

@@ -78,9 +78,6 @@ const SchedulesMax = admin.SchedulesMax
 // Deprecated: Use [admin.ScheduleNameMax].
 const ScheduleNameMax = admin.ScheduleNameMax
 
-// Deprecated: Use [admin.ScheduledFileMax].
-const ScheduledFileMax = admin.ScheduledFileMax
-
 // Deprecated: Use [admin.ScheduledImageMax].
 const ScheduledImageMax = admin.ScheduledImageMax
 

@@ -34,10 +34,8 @@ type mastering struct {
 	session ashlar.SessionID
 	seq     uint64
 	frozen  bool // every cut is done
-	// snapshots lets it take volume snapshots, with the time of day.
-	snapshots bool
-	data      *layers
-	locks     *locking // whose sessions are the clients'
+	data    *layers
+	locks   *locking // whose sessions are the clients'
 	// moved tells whoever watches documents that some were changed, or that it is over.
 	moved *sync.Cond
 	over  bool
@@ -64,12 +62,6 @@ func newMastering(t *testing.T) *mastering {
 	m.session = s.ID
 	m.mem.Commit()
 	return m
-}
-
-func (m *mastering) enableSnapshots() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.snapshots = true
 }
 
 // client returns a client and its session.
@@ -144,11 +136,8 @@ func (m *mastering) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.M
 }
 
 func (m *mastering) DoIn(_ context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
-	if _, ok := body.(*wire.WatchDocumentNames); ok {
-		return ashlar.Unsupported // like a leader before 0.14.0
-	}
-	if w, ok := body.(*wire.WatchDocuments); ok {
-		return m.watch(w, reply.(*wire.DocumentsReply))
+	if w, ok := body.(*wire.WatchDocumentNames); ok {
+		return m.watch(w, reply.(*wire.DocumentNames))
 	}
 	return m.request(func() error {
 		if in != 0 && !m.locks.alive(in) {
@@ -167,9 +156,10 @@ func (m *mastering) DoIn(_ context.Context, in ashlar.SessionID, cred ashlar.Cre
 }
 
 // watch answers when documents were changed after a revision.
-func (m *mastering) watch(w *wire.WatchDocuments, r *wire.DocumentsReply) (err error) {
+func (m *mastering) watch(w *wire.WatchDocumentNames, r *wire.DocumentNames) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	r.All = true
 	for r.Revision = w.Revision; r.Revision == w.Revision && err == nil; {
 		if m.over {
 			return errCutOff
@@ -191,7 +181,7 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 	if _, ok := body.(*wire.GetGroups); ok {
 		return &wire.GroupsReply{}, nil
 	}
-	if _, ok := body.(*wire.GetStatus); ok {
+	if _, ok := body.(*wire.GetStatusPage); ok {
 		return m.volumeStatus()
 	}
 	o := &wire.Operation{Session: m.session, Cred: cred, Body: body}
@@ -199,10 +189,7 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 		m.seq++
 		o.Seq, o.Lowest = m.seq, m.seq
 	}
-	m.env.Now += 1000
-	if m.snapshots {
-		m.env.Now = max(m.env.Now, time.Now().UnixNano())
-	}
+	m.env.Now = max(m.env.Now+1000, time.Now().UnixNano())
 	tx := namespace.WithSnapshots(&m.mem, func(err error) { panic(err) })
 	r, _, err := meta.Evaluate(tx, &m.env, o)
 	if need := new(*namespace.NeedSnapshot); errors.As(err, need) {
@@ -248,9 +235,6 @@ func (m *mastering) volumeStatus() (wire.Message, error) {
 }
 
 func (m *mastering) takeSnapshot(tx key.Tx, o *wire.Operation, need *namespace.NeedSnapshot) (wire.Message, error) {
-	if !m.snapshots {
-		return nil, ashlar.Unsupported
-	}
 	if err := namespace.PrepareSnapshot(tx, m.env.Now, need); err != nil {
 		return nil, err
 	}

@@ -21,9 +21,9 @@ type listCounter struct {
 
 func (l *listCounter) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
 	if w, is := body.(*wire.WatchDocumentNames); is && l.changed.Load() != nil {
-		var r wire.DocumentsReply
-		err := l.watch((*wire.WatchDocuments)(w), &r)
-		*reply.(*wire.DocumentNames) = wire.DocumentNames{Revision: r.Revision, Names: []string{*l.changed.Load()}}
+		r := reply.(*wire.DocumentNames)
+		err := l.watch(w, r)
+		r.All, r.Names = false, []string{*l.changed.Load()}
 		return err
 	}
 	err := l.mastering.Do(ctx, cred, body, reply)

@@ -53,34 +53,44 @@ func CheckSchedule(s *admin.Schedule, existing []admin.Schedule) error {
 	if err := checkSchedule(s); err != nil {
 		return err
 	}
-	others := slices.DeleteFunc(slices.Clone(existing), func(o admin.Schedule) bool { return o.Name == s.Name })
-	return checkCounts(append(others, *s))
+	all := slices.DeleteFunc(slices.Clone(existing), func(o admin.Schedule) bool { return o.Name == s.Name })
+	if all = append(all, *s); len(all) > admin.SchedulesMax {
+		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("the cluster can have at most %d snapshot schedules", admin.SchedulesMax))
+	}
+	if retained(s, all) <= retained(s, existing) { // schedules that exceed the limit can be shortened one by one
+		return nil
+	}
+	return CheckRetention(s, all)
 }
 
 // within reports whether an absolute path is dir or below it.
 func within(p, dir string) bool { return dir == "/" || strings.HasPrefix(p+"/", dir+"/") }
 
-// checkCounts refuses schedules that together retain too many snapshots of one file or image.
-func checkCounts(all []admin.Schedule) error {
-	if len(all) > admin.SchedulesMax {
-		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("the cluster can have at most %d snapshot schedules", admin.SchedulesMax))
+// CheckRetention fails with [ashlar.TooBig] if the schedules of the volume or image of s together need
+// more snapshots than schedules may take. The list must include s.
+func CheckRetention(s *admin.Schedule, all []admin.Schedule) error {
+	source, limit := "volume "+s.Volume, int64(admin.ScheduledVolumeMax)
+	if s.Image != "" {
+		source, limit = "image "+s.Image, admin.ScheduledImageMax
 	}
-	for _, s := range all {
-		var n, most int64 = 0, admin.ScheduledFileMax
-		if s.Image != "" {
-			most = admin.ScheduledImageMax
-		}
-		for _, o := range all {
-			if o.Image == s.Image && o.Volume == s.Volume && within(s.Path, o.Path) {
-				n += o.Keep / o.Every
-			}
-		}
-		if n > most {
-			return ashlar.E("schedule", ashlar.TooBig, s.Source(),
-				fmt.Errorf("the schedules would keep %d snapshots, but the limit is %d; shorten the retention of frequent snapshots, and add a less frequent schedule with a longer retention", n, most))
-		}
+	if n := retained(s, all); n > limit {
+		return ashlar.E("schedule", ashlar.TooBig, s.Name, fmt.Errorf("the schedules of %s would keep %d snapshots, but the limit is %d; "+
+			"shorten the retention of frequent snapshots, and add a less frequent schedule with a longer retention", source, n, limit))
 	}
 	return nil
+}
+
+// retained returns how many snapshots the schedules of the volume or image of s can have at one time.
+func retained(s *admin.Schedule, all []admin.Schedule) (n int64) {
+	for _, o := range all {
+		if o.Image != s.Image || o.Volume != s.Volume {
+			continue
+		}
+		if n += o.Keep / o.Every; o.Volume != "" {
+			n += 2 // a snapshot that is about to expire, and the new one, which is taken first
+		}
+	}
+	return n
 }
 
 // AddSchedule adds a snapshot schedule and returns it as stored. The cluster takes the first

@@ -31,7 +31,7 @@ var (
 )
 
 // wholeTree is what a snapshot by hourlyTree has.
-const wholeTree = ".:755 a:750 a/tree:750 a/tree/deep:750 a/tree/deep/two:640 a/tree/one:640"
+const wholeTree = ".:755 a:750 a/other:640 a/tree:750 a/tree/deep:750 a/tree/deep/two:640 a/tree/one:640"
 
 func withSchedule(t *testing.T, s admin.Schedule, f func(*testing.T, *scheduling)) {
 	t.Helper()
@@ -77,6 +77,19 @@ func (x *scheduling) runAfter(pauses ...time.Duration) {
 		<-time.After(d)
 		ok(x.t, x.c.RunSchedule(x.t.Context(), "hourly"))
 	}
+}
+
+// storeClone stores a cloned tree of the schedule, as releases before 0.16.0 did.
+func (x *scheduling) storeClone() {
+	x.t.Helper()
+	now := time.Now().UTC()
+	s, err := x.c.Schedule(x.t.Context(), "hourly")
+	ok(x.t, err)
+	top := path.Join(SnapshotsDir, now.Format(versionLayout))
+	ok(x.t, x.v.MkdirAll(top, 0o755))
+	ok(x.t, x.v.Snapshot("a", top+"/a", nil))
+	value := fmt.Sprintf(`{"schedule":%q,"taken":%q,"inode":%d}`, s.ID, now.Format(time.RFC3339), uint64(x.attr(top).Inode))
+	ok(x.t, x.v.SetXattr(top, "trusted.ashlar.schedule", []byte(value), 0))
 }
 
 // has checks the times of the schedule's snapshots.
@@ -187,13 +200,16 @@ func (x *scheduling) interruptRun(how string, n int) bool {
 
 // breakOff tells whether a run that takes one snapshot and removes one got to its nth request.
 func (x *scheduling) breakOff(how string, n int) (hit bool) {
+	if s, _ := x.c.Schedule(x.t.Context(), "hourly"); s.Volume != "" {
+		x.storeClone()
+	}
 	x.runAfter(0, time.Hour)
 	<-time.After(time.Hour)
 	hit = x.interruptRun(how, n)
 	x.allWhole("@*")
 	x.runAfter(5 * time.Second)
 	x.allWhole("*")
-	if s := x.has("01:00 02:00"); s.Error != "" && !strings.HasPrefix(s.Error, clonedText) || s.Image != "" && x.files(x.t) != 3 {
+	if s := x.has("01:00 02:00"); s.Error != "" || s.Image != "" && x.files(x.t) != 3 {
 		x.t.Errorf("%s request %d: %q, and %d files of images", how, n, s.Error, x.files(x.t))
 	}
 	return hit
@@ -202,9 +218,11 @@ func (x *scheduling) breakOff(how string, n int) (hit bool) {
 func TestAScheduleRemovesOnlyItsOwnTrees(t *testing.T) {
 	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		const first = SnapshotsDir + "/@GMT-2000.01.01-00.00.00"
-		x.runAfter(0)
+		x.storeClone()
 		ok(t, x.c.RemoveSchedule(t.Context(), "hourly", false))
 		x.add(hourlyTree)
+		<-time.After(time.Second)
+		x.storeClone()
 		x.runAfter(0, time.Hour)
 		const own = SnapshotsDir + "/@GMT-2000.01.01-00.00.01"
 		ok(t, x.v.Rename(own, own+"-good"))
@@ -238,7 +256,6 @@ func TestAScheduleRemovesOnlyItsOwnSnapshotsOfAnImage(t *testing.T) {
 
 func TestAScheduleThatFailsSaysWhyAndLosesNothing(t *testing.T) {
 	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-		x.enableSnapshots()
 		x.runAfter(0, time.Hour)
 		ok(t, x.v.Rename("a", "b"))
 		for range 5 {
@@ -260,12 +277,12 @@ func TestAScheduleThatFailsSaysWhyAndLosesNothing(t *testing.T) {
 }
 
 func TestSchedulesTakeFilesAndWholeVolumes(t *testing.T) {
-	for p, has := range map[string]string{"/a/other": ".:755 a:750 a/other:640", "/": strings.Replace(wholeTree, "a:750", "a:750 a/other:640", 1)} {
+	for _, p := range []string{"/a/other", "/"} {
 		s := hourlyTree
 		s.Path = p
 		withSchedule(t, s, func(t *testing.T, x *scheduling) {
 			x.runAfter(0, time.Hour)
-			if got := x.versions("*"); len(got) != 2 || got[1] != has {
+			if got := x.versions("*"); len(got) != 2 || got[1] != wholeTree {
 				t.Errorf("%s: %q", p, got)
 			}
 		})

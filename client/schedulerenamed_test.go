@@ -17,8 +17,7 @@ func (x *scheduling) renameVolume(from, to string) {
 
 func TestAScheduleWithClonesInARenamedVolumeIsRefusedBeforeAnyDeletion(t *testing.T) {
 	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-		x.runAfter(0)
-		x.enableSnapshots()
+		x.storeClone()
 		x.runAfter(time.Hour)
 		x.renameVolume("main", "renamed")
 		want(t, "removing the schedule", x.c.RemoveSchedule(t.Context(), "hourly", true), ashlar.Conflict)

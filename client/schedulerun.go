@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -78,17 +77,14 @@ func (c *Client) takeOver(ctx context.Context, s *admin.Schedule) (of series, ha
 
 // RunSchedule takes a schedule's snapshot if one is due, deletes expired snapshots, and records the
 // result. The cluster calls it automatically. Concurrent and interrupted calls are safe: they leave
-// at most one snapshot for each scheduled time, and never an incomplete one. If a run can only
-// make a clone instead of a volume snapshot, it succeeds and records the cause as the schedule's error.
+// at most one snapshot for each scheduled time, and never an incomplete one.
 func (c *Client) RunSchedule(ctx context.Context, name string) error {
 	return c.inTurn(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, l *Lock) error {
 		s, err := admin.ReadSchedule(ctx, c, name)
 		if err != nil {
 			return err
 		}
-		if !strings.HasPrefix(s.Error, clonedText) { // that one lasts until the next snapshot
-			s.Error = ""
-		}
+		s.Error = ""
 		of, have, err := c.takeOver(ctx, &s)
 		if err == nil {
 			err = runDue(ctx, &s, c.now(), of, have, func() error {
@@ -132,8 +128,7 @@ func noteError(s *admin.ScheduleState, now time.Time, text string) {
 	}
 }
 
-// runDue takes and removes the snapshots that are due, and sets s.Last and s.Kept. After a new
-// snapshot, s.Error says whether it is only a clone. That is not returned as an error, because no retry is due.
+// runDue takes and removes the snapshots that are due, and sets s.Last and s.Kept.
 func runDue(ctx context.Context, s *admin.Schedule, now time.Time, of series, have []ScheduledSnapshot, held func() error) (err error) {
 	if s.Last.Sub(now) > state.ScheduleClockSkew {
 		s.Last = time.Time{}
@@ -144,11 +139,7 @@ func runDue(ctx context.Context, s *admin.Schedule, now time.Time, of series, ha
 		}
 	}
 	if !s.Due(now).After(now) {
-		err, s.Error = of.take(ctx, now, held), ""
-		if cloned, ok := errors.AsType[clonedInstead](err); ok {
-			err, s.Error = nil, cloned.Error()
-		}
-		if err == nil {
+		if err = of.take(ctx, now, held); err == nil {
 			s.Last, have = now, append(have, ScheduledSnapshot{Taken: now})
 		}
 	}

@@ -34,8 +34,9 @@ type mark struct {
 	Inode    ashlar.Inode `json:"inode"` // of the directory: a copy of that is nobody's
 }
 
-// treeSeries is cloned trees that contain only the path to a file or tree. They are made, and taken apart, in a directory of the
-// schedule's in SnapshotsDir that only root may enter, the yard, and come and go by one rename.
+// treeSeries is the cloned trees that a schedule has in SnapshotsDir. Releases before 0.16.0 have stored
+// them, and they expire like snapshots. A tree is deleted by a rename into the schedule's work directory,
+// which only root may enter, so that no user sees an incomplete tree.
 type treeSeries struct {
 	v *Volume
 	s *admin.Schedule
@@ -43,20 +44,19 @@ type treeSeries struct {
 
 func (t treeSeries) yardName() string { return snapshotPrefix + t.s.ID }
 
-// way returns what is passed from the volume's root to the source, both included, and the names between.
-func (t treeSeries) way(v *Volume) (way []ashlar.Attr, names []string, err error) {
-	way = make([]ashlar.Attr, 1)
-	if names, err = split(Clean(t.s.Path)); err == nil {
-		way[0], err = v.fs.GetAttr(v.ctx, v.cred, v.root)
+// checkSource fails unless the source exists, and its path has no symbolic link.
+func (t treeSeries) checkSource(v *Volume) error {
+	names, err := split(Clean(t.s.Path))
+	var a ashlar.Attr
+	if err == nil {
+		a, err = v.fs.GetAttr(v.ctx, v.cred, v.root)
 	}
 	for i := 0; i < len(names) && err == nil; i++ {
-		var a ashlar.Attr
-		if a, err = v.fs.Lookup(v.ctx, v.cred, way[i].Inode, names[i]); err == nil && a.Type == ashlar.TypeSymlink {
+		if a, err = v.fs.Lookup(v.ctx, v.cred, a.Inode, names[i]); err == nil && a.Type == ashlar.TypeSymlink {
 			err = ashlar.E("", ashlar.Invalid, names[i], errors.New("the path contains a symbolic link; specify the target of the link instead"))
 		}
-		way = append(way, a)
 	}
-	return way, names, pathError("snapshot", t.s.Source(), err)
+	return pathError("snapshot", t.s.Source(), err)
 }
 
 // home finds SnapshotsDir. One in which others could put their own trees in place of snapshots is
@@ -84,32 +84,12 @@ func (v *Volume) plainDir(at entry, mode uint16) (ashlar.Inode, error) {
 	return a.Inode, pathError("mkdir", at.name, err)
 }
 
-// inYard calls f with SnapshotsDir and a free name in the yard, and removes what it leaves there.
-func (t treeSeries) inYard(v *Volume, f func(home ashlar.Inode, at entry) error) error {
-	home, err := t.home(v)
-	if isGone(err) {
-		if _, err = v.plainDir(entry{v.root, SnapshotsDir}, 0o755); err == nil {
-			home, err = t.home(v)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	yard, err := v.plainDir(entry{home, t.yardName()}, 0o700)
-	if err != nil {
-		return err
-	}
-	err = f(home, entry{yard, newTag()})
-	return cmp.Or(err, t.settle(v.ctx))
-}
-
 func (t treeSeries) usable(ctx context.Context) error {
 	v := t.v.WithContext(ctx)
 	if _, err := t.home(v); err != nil && !isGone(err) {
 		return err
 	}
-	_, _, err := t.way(v)
-	return err
+	return t.checkSource(v)
 }
 
 func (t treeSeries) settle(ctx context.Context) error {
@@ -185,61 +165,20 @@ func (t treeSeries) own(v *Volume, at entry) (*mark, error) {
 	return nil, nil
 }
 
-func (t treeSeries) take(ctx context.Context, now time.Time, held func() error) error {
-	v := t.v.WithContext(ctx)
-	return t.inYard(v, func(home ashlar.Inode, at entry) error {
-		top, err := t.build(v, home, at)
-		if err != nil {
-			return err
-		}
-		value, err := json.Marshal(mark{t.s.ID, now, top})
-		if err != nil {
-			return err
-		}
-		if err := cmp.Or(v.fs.SetXattr(ctx, v.cred, top, markXattr, value, 0), held()); err != nil {
-			return err
-		}
-		for named := now; ; named = named.Add(time.Second) { // other schedules have the same times
-			if err := v.move(at, entry{home, named.Format(versionLayout)}); !errors.Is(err, ashlar.Exist) {
-				return err
-			}
-		}
-	})
-}
-
-// build makes a snapshot of the source, without home, and the directories that lead to it: they keep
-// out whom the real ones do. It returns the outermost.
-func (t treeSeries) build(v *Volume, home ashlar.Inode, at entry) (ashlar.Inode, error) {
-	way, names, err := t.way(v)
-	if err != nil {
-		return 0, err
-	}
-	s, src := v.newSnapshot(nil), t.s.Source()
-	s.skip = home
-	for i, name := range names {
-		dir, err := s.emptyDir(&way[i], src, at)
-		if err != nil {
-			return 0, err
-		}
-		at = entry{dir, name}
-	}
-	if a := &way[len(names)]; a.Type == ashlar.TypeDir {
-		err = s.tree(a, src, at)
-	} else if _, err = s.leaf(a, src, at); err == nil {
-		err = s.finish()
-	}
-	if err != nil {
-		return 0, pathError("snapshot", src, err)
-	}
-	return s.dirs[0].dst, nil
-}
-
 func (t treeSeries) remove(ctx context.Context, s ScheduledSnapshot) error {
 	v := t.v.WithContext(ctx)
-	return t.inYard(v, func(home ashlar.Inode, at entry) error {
-		if m, err := t.own(v, entry{home, s.top}); m == nil { // it may be long since it was listed
-			return err
-		}
-		return pathError("remove", s.Name, v.move(entry{home, s.top}, at))
-	})
+	home, err := t.home(v)
+	if err != nil {
+		return err
+	}
+	tree := entry{home, s.top}
+	if m, err := t.own(v, tree); m == nil { // it may have been replaced since it was listed
+		return err
+	}
+	work, err := v.plainDir(entry{home, t.yardName()}, 0o700)
+	if err != nil {
+		return err
+	}
+	err = pathError("remove", s.Name, v.move(tree, entry{work, newTag()}))
+	return cmp.Or(err, t.settle(ctx))
 }

@@ -1,24 +1,17 @@
 package client
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
-// scheduledVolumeMax is the number of snapshots of a volume at which schedules take no more. The rest
-// are left for administrators, backups and rollbacks.
-const scheduledVolumeMax = wire.SnapshotsMax - 100
-
 // volumeSeries is the snapshots of a schedule on a volume, or on a path in it. They are volume snapshots.
-// It includes the cloned trees that the schedule made before 0.10.0, and makes such a tree whenever it
-// cannot take a volume snapshot.
+// It also lists and removes the schedule's cloned trees.
 type volumeSeries struct{ treeSeries }
 
 func (t volumeSeries) owner() string { return "schedule/" + t.s.ID }
@@ -40,7 +33,7 @@ func (t volumeSeries) list(ctx context.Context) ([]ScheduledSnapshot, error) {
 
 // take asks for the snapshot in the session that holds the schedule's lock, so the masters refuse it
 // once another process has taken the schedule over.
-func (t volumeSeries) take(ctx context.Context, now time.Time, held func() error) error {
+func (t volumeSeries) take(ctx context.Context, _ time.Time, _ func() error) error {
 	if err := t.usable(ctx); err != nil { // snapshots without the source must not replace those that have it
 		return err
 	}
@@ -49,22 +42,14 @@ func (t volumeSeries) take(ctx context.Context, now time.Time, held func() error
 	if err != nil {
 		return err
 	}
-	if len(all) >= scheduledVolumeMax {
-		err = fmt.Errorf("volume %s has %d snapshots, and schedules stop at %d; delete snapshots, or shorten the retention of its schedules",
-			t.s.Volume, len(all), scheduledVolumeMax)
-	} else if _, err = v.CreateSnapshot(SnapshotOptions{Owner: t.owner()}); !errors.Is(err, ashlar.Unsupported) {
-		return err
+	if len(all) >= admin.ScheduledVolumeMax {
+		return ashlar.E("snapshot", ashlar.TooBig, t.s.Source(), fmt.Errorf(
+			"volume %s has %d snapshots, and schedules stop at %d; delete snapshots, or shorten the retention of its schedules",
+			t.s.Volume, len(all), admin.ScheduledVolumeMax))
 	}
-	return cmp.Or(t.treeSeries.take(ctx, now, held), error(clonedInstead{err}))
+	_, err = v.CreateSnapshot(SnapshotOptions{Owner: t.owner()})
+	return err
 }
-
-// clonedInstead is the result of a take that has made a cloned tree, because it could not take a volume snapshot.
-type clonedInstead struct{ cause error }
-
-// clonedText begins the text of a clonedInstead.
-const clonedText = "its newest snapshot is only a clone, which is not write-protected: "
-
-func (c clonedInstead) Error() string { return clonedText + c.cause.Error() }
 
 func (t volumeSeries) remove(ctx context.Context, s ScheduledSnapshot) error {
 	if s.id == 0 {

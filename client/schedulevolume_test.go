@@ -1,13 +1,14 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -18,16 +19,16 @@ func (x *scheduling) hasVolumeSnapshots(want int) {
 	}
 }
 
-func TestAfterAnUpgradeAScheduleTakesVolumeSnapshotsAndItsTreesExpire(t *testing.T) {
+func TestAScheduleTakesVolumeSnapshotsAndItsClonedTreesExpire(t *testing.T) {
 	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-		x.runAfter(0, time.Hour, time.Minute)
-		if s := x.has("00:00 01:00"); !strings.Contains(s.Error, "only a clone") || !strings.Contains(s.Error, "not supported") {
-			t.Errorf("the schedule reports %q", s.Error)
-		}
-		x.enableSnapshots()
+		x.storeClone()
+		<-time.After(time.Hour)
+		x.storeClone()
+		x.runAfter(time.Minute)
+		x.has("00:00 01:00")
 		x.runAfter(59*time.Minute, 0)
 		if s := x.has("01:00 02:00"); s.Error != "" {
-			t.Errorf("after the upgrade, the schedule reports %q", s.Error)
+			t.Errorf("the schedule reports %q", s.Error)
 		}
 		x.hasVolumeSnapshots(1)
 		x.allWhole("@GMT-2000.01.01-01.00.00")
@@ -54,7 +55,6 @@ func TestAnInterruptedScheduleTakesOneVolumeSnapshot(t *testing.T) {
 	for _, how := range []string{"before", "after", "paused"} {
 		for n, hit := 1, true; hit && !t.Failed(); n++ {
 			withSchedule(t, hourlyTree, func(_ *testing.T, x *scheduling) {
-				x.enableSnapshots()
 				x.runAfter(0)
 				<-time.After(time.Hour)
 				hit = x.interruptRun(how, n)
@@ -62,6 +62,26 @@ func TestAnInterruptedScheduleTakesOneVolumeSnapshot(t *testing.T) {
 				x.has("00:00 01:00")
 				x.hasVolumeSnapshots(2)
 			})
+		}
+	}
+}
+
+func TestARetentionMustFitInTheSnapshotsOfAVolume(t *testing.T) {
+	hourly := func(name, volume string, hours int64) admin.Schedule {
+		return admin.Schedule{Name: name, Volume: volume, Path: "/" + name, Every: 3600, Keep: hours * 3600}
+	}
+	existing := []admin.Schedule{hourly("a", "main", 500), hourly("b", "full", 1000), hourly("c", "full", 1000)}
+	for s, fits := range map[admin.Schedule]bool{
+		hourly("new", "main", 396): true,
+		hourly("new", "main", 397): false,
+		hourly("a", "main", 898):   true,
+		hourly("a", "main", 899):   false,
+		hourly("b", "full", 400):   true,
+		hourly("b", "full", 1001):  false,
+		hourly("new", "full", 1):   false,
+	} {
+		if err := CheckSchedule(&s, existing); fits && err != nil || !fits && !errors.Is(err, ashlar.TooBig) {
+			t.Errorf("%s for %d hours: %v", s.Source(), s.Keep/3600, err)
 		}
 	}
 }
@@ -75,7 +95,6 @@ func (x *scheduling) requests(f func()) int {
 func TestTheCostOfADiffDependsOnTheChangesAlone(t *testing.T) {
 	cost := func(files, changed int) (n int) {
 		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-			x.enableSnapshots()
 			for k := range files {
 				ok(t, x.v.make("create", fmt.Sprint("a/tree/", k), &wire.Make{Type: ashlar.TypeFile, Mode: 0o640}))
 			}
@@ -100,7 +119,6 @@ func TestTheCostOfADiffDependsOnTheChangesAlone(t *testing.T) {
 func TestARestoreFailsIfItsSnapshotIsDeletedAtAnyStep(t *testing.T) {
 	for n, hit := 1, true; hit && !t.Failed(); n++ {
 		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-			x.enableSnapshots()
 			s, err := x.v.CreateSnapshot(SnapshotOptions{})
 			ok(t, err)
 			deleteSnapshot := func() { ok(t, x.v.DeleteSnapshot(s)) }

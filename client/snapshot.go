@@ -38,10 +38,7 @@ const (
 // data. The path dst must not exist. The snapshot is on stable storage when Snapshot returns.
 //
 // The whole tree is captured at a single point in time: it is cloned out of a temporary volume
-// snapshot. Until all nodes run release 0.10.0 or later, each file is captured at its own point in
-// time instead, and [Volume.SnapshotTree] reports that. A file that is in the tree for the whole call is
-// then still included, even if it is renamed or moved. If the tree changes too fast to guarantee this,
-// Snapshot fails with [ashlar.Busy].
+// snapshot.
 //
 // A tree is built under a hidden name next to dst and renamed at the end, so dst is never
 // incomplete. A call that fails or is canceled removes the hidden tree. If the process dies or the
@@ -49,27 +46,11 @@ const (
 //
 // If made is not nil, it is called with the name of each created file, from several goroutines.
 func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
-	return v.SnapshotTree(src, dst, TreeOptions{Made: made})
-}
-
-// TreeOptions are the options of [Volume.SnapshotTree].
-type TreeOptions struct {
-	// Made, if set, is called with the name of each created file, from several goroutines.
-	Made func(name string)
-	// NotAtomic, if set, is called once if the files are not captured at a single point in time.
-	// It gets the reason why the cluster cannot take a volume snapshot.
-	NotAtomic func(cause error)
-}
-
-// SnapshotTree is [Volume.Snapshot] with options.
-func (v *Volume) SnapshotTree(src, dst string, o TreeOptions) error {
 	a, err := v.find(v.ctx, src, false)
 	if err != nil {
 		return pathError("snapshot", src, err)
 	}
-	s := v.newSnapshot(o.Made)
-	s.notAtomic = o.NotAtomic
-	return s.cloneAs(&a, src, dst)
+	return v.newSnapshot(made).cloneAs(&a, src, dst)
 }
 
 // cloneAs is Snapshot for a source that has been looked up.
@@ -184,8 +165,6 @@ type snapshot struct {
 	v    *Volume
 	made func(string)
 	skip ashlar.Inode // a directory of the source that is left out, or 0
-	// notAtomic is as in TreeOptions.
-	notAtomic func(cause error)
 	// overwrite lets a restore use existing directories, and replace the files in them.
 	overwrite bool
 	// mayWiden lets such a restore give users more access than the live files do.
@@ -252,17 +231,7 @@ func (s *snapshot) linkedOf(src ashlar.Inode) *linked {
 // tree clones a directory with everything below it, and calls finish.
 func (s *snapshot) tree(a *ashlar.Attr, src string, dst entry) error {
 	return s.frozen(a, func(a *ashlar.Attr) error {
-		err := s.inParallel(func(g *errgroup.Group) error {
-			if wire.InSnapshot(a.Inode) {
-				return s.frozenDir(g, a, src, dst)
-			}
-			listing, err := s.v.listTree(a.Inode, src, s.skip)
-			if err != nil {
-				return err
-			}
-			return s.dir(g, listing, a.Inode, src, dst)
-		})
-		if err != nil {
+		if err := s.inParallel(func(g *errgroup.Group) error { return s.frozenDir(g, a, src, dst) }); err != nil {
 			return err
 		}
 		return s.finish()
@@ -298,9 +267,6 @@ func (s *snapshot) finish() error {
 		} else if err == nil {
 			err = s.attributes(&d.a, d.dst, true)
 		}
-		if isGone(err) && !wire.InSnapshot(d.a.Inode) { // and with it the list that says who may enter: it stays closed
-			continue
-		}
 		if err == nil {
 			err = s.objectMetadata(&d.a, d.dst)
 		}
@@ -326,53 +292,14 @@ func (s *snapshot) emptyDir(a *ashlar.Attr, src string, dst entry) (_ ashlar.Ino
 	return made.Inode, nil
 }
 
-// dir makes a directory with the names that the listing has for it.
-func (s *snapshot) dir(g *errgroup.Group, listing *treeListing, dir ashlar.Inode, src string, dst entry) error {
-	d := listing.dirs[dir]
-	into, err := s.emptyDir(&d.attr, src, dst)
-	if err != nil {
-		return err
-	}
-	for _, e := range d.entries {
-		from, to := path.Join(src, e.name), entry{into, e.name}
-		if err = s.v.ctx.Err(); err == nil && e.isDir {
-			err = s.dir(g, listing, e.inode, from, to)
-		} else if err == nil {
-			g.Go(func() error { return pathError("snapshot", from, s.latest(dir, e.inode, from, to)) })
-		}
-		if err != nil {
-			return pathError("snapshot", from, err)
-		}
-	}
-	s.made(src)
-	return s.v.ctx.Err()
-}
-
 // isGone tells whether an error says that something was removed before its turn came.
 func isGone(err error) bool { return errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.Stale) }
 
-// latest snapshots a file that was listed in dir. If another file has replaced it since, that file
-// is taken instead. The name is left out only if the file has been deleted.
-func (s *snapshot) latest(dir, ino ashlar.Inode, src string, dst entry) error {
-	v := s.v
-	for range state.ChangeTries {
-		a, err := v.fs.GetAttr(v.ctx, v.cred, ino)
-		if err == nil {
-			err = s.file(&a, src, dst)
-		}
-		if !isGone(err) {
-			return err
-		}
-		if e, serr := v.fs.Entry(v.ctx, v.cred, ino); !isGone(serr) && (serr != nil || e.Attr.Nlink > 0) {
-			return cmp.Or(serr, err) // the source exists, so the destination was removed
-		}
-		now, err := v.fs.Lookup(v.ctx, v.cred, dir, dst.name)
-		if err != nil || now.Type == ashlar.TypeDir {
-			return unlessGone(err)
-		}
-		ino = now.Inode
+func unlessGone(err error) error {
+	if isGone(err) {
+		return nil
 	}
-	return ashlar.E("", ashlar.Busy, "", errors.New("the source was replaced repeatedly while it was being cloned; try again"))
+	return err
 }
 
 // file makes what is no directory; names of one file are names of one again.

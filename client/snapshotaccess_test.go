@@ -44,7 +44,7 @@ func TestARestoreWidensAccessOnlyOnRequest(t *testing.T) {
 		{file, "", func(v *Volume) error { return v.Chmod(file, 0o040) }},
 		{dir, "", func(v *Volume) error { return v.SetXattr(dir, acl.Access, listFor(9, 5), 0) }},
 	} {
-		withSnapshots(t, func(t *testing.T, x *scheduling) {
+		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 			ok(t, errors.Join(x.v.Chown(dir, 7, 8), x.v.Chown(file, 7, 8)))
 			s := x.snapshot()
 			ok(t, errors.Join(c.apply(x.v), x.v.Remove("a/tree/one")))
@@ -65,7 +65,7 @@ func TestARestoreWidensAccessOnlyOnRequest(t *testing.T) {
 
 func TestARestoreKeepsARestrictionThatBeginsWhileItRuns(t *testing.T) {
 	for _, name := range []string{"a", "a/z"} { // the restore has entered only the first
-		withSnapshots(t, func(t *testing.T, x *scheduling) {
+		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 			ok(t, errors.Join(x.v.Mkdir("a/z", 0o755), x.v.Chmod("a", 0o755)))
 			s := x.snapshot()
 			var once sync.Once
@@ -80,7 +80,7 @@ func TestARestoreKeepsARestrictionThatBeginsWhileItRuns(t *testing.T) {
 }
 
 func TestARestoreFinishesTheDirectoriesOfAKilledRestore(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		ok(t, x.v.Chown("a/tree/deep", 7, 8))
 		s := x.snapshot()
 		ok(t, x.v.RemoveAll("a/tree/deep"))
@@ -106,7 +106,7 @@ func TestOnlyItsOwnMarkerMakesARestoreOpenAPrivateDirectory(t *testing.T) {
 		{0o700, "trusted.ashlar.restore", 1}, // a copy of an unfinished directory
 		{0o500, "trusted.ashlar.restore", 0}, // a user has changed the mode
 	} {
-		withSnapshots(t, func(t *testing.T, x *scheduling) {
+		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 			s, ino := x.snapshot(), x.attr(dir).Inode
 			ok(t, x.v.SetXattr(dir, c.name, []byte(unfinishedValue(ino+c.inode)), 0))
 			_, err := x.v.fs.SetAttr(t.Context(), x.v.cred, &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: c.mode})
@@ -120,7 +120,7 @@ func TestOnlyItsOwnMarkerMakesARestoreOpenAPrivateDirectory(t *testing.T) {
 }
 
 func TestAUserCanRepeatTheRestoreOfAnotherUsersFile(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		ok(t, errors.Join(x.v.Chmod("a", 0o755), x.v.Chmod("a/tree", 0o777), x.v.Chown("a/tree/one", 7, 8), x.v.Chmod("a/tree/one", 0o664)))
 		s := x.snapshot()
 		ok(t, x.v.Remove("a/tree/one"))

@@ -18,20 +18,14 @@ func inodeIn(other, ino ashlar.Inode) ashlar.Inode {
 	return ashlar.InPartition[ashlar.Inode](ashlar.PartitionOf(other), uint64(ino))
 }
 
-// frozen calls f with a directory as it is in a temporary volume snapshot. If the cluster cannot take
-// volume snapshots yet, f gets the live directory.
+// frozen calls f with a directory as it is in a temporary volume snapshot.
 func (s *snapshot) frozen(dir *ashlar.Attr, f func(*ashlar.Attr) error) error {
 	if wire.InSnapshot(dir.Inode) {
 		return f(dir)
 	}
 	v := s.v
 	taken, err := v.CreateSnapshot(SnapshotOptions{Temporary: true})
-	if errors.Is(err, ashlar.Unsupported) {
-		if s.notAtomic != nil {
-			s.notAtomic(err)
-		}
-		return f(dir)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	defer func() {

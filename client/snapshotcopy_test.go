@@ -14,15 +14,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// withSnapshots calls f with a cluster that can take volume snapshots.
-func withSnapshots(t *testing.T, f func(*testing.T, *scheduling)) {
-	t.Helper()
-	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-		x.snapshots = true
-		f(t, x)
-	})
-}
-
 func (x *scheduling) snapshot() VolumeSnapshot {
 	x.t.Helper()
 	s, err := x.v.CreateSnapshot(SnapshotOptions{})
@@ -31,7 +22,7 @@ func (x *scheduling) snapshot() VolumeSnapshot {
 }
 
 func TestARestoredTreeInheritsNoACL(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		s := x.snapshot()
 		open := acl.List{
 			{Tag: acl.Owner, Perm: 7, ID: acl.NoID}, {Tag: acl.User, Perm: 7, ID: 1000}, {Tag: acl.Group, ID: acl.NoID},
@@ -63,7 +54,7 @@ func (x *scheduling) wantOwnedDirectory(name string) {
 }
 
 func TestAFailedRestoreGivesItsDirectoriesTheirOwners(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		ok(t, x.v.Chown("a/tree/deep", 7, 8))
 		s := x.snapshot()
 		ok(t, errors.Join(x.v.RemoveAll("a/tree/deep"), x.v.Remove("a/tree/one"), x.v.Mkdir("a/tree/one", 0o755)))
@@ -104,7 +95,7 @@ func (x *scheduling) restoreAndCancel(s VolumeSnapshot, name, cancelAt string) {
 
 func TestACanceledRestoreGivesItsDirectoriesTheirOwners(t *testing.T) {
 	for _, name := range []string{"a/tree", "a/tree/deep/two"} {
-		withSnapshots(t, func(t *testing.T, x *scheduling) {
+		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 			ok(t, x.v.Chown("a/tree/deep", 7, 8))
 			s := x.snapshot()
 			ok(t, x.v.RemoveAll("a/tree/deep"))
@@ -115,7 +106,7 @@ func TestACanceledRestoreGivesItsDirectoriesTheirOwners(t *testing.T) {
 }
 
 func TestARestoreKeepsUnchangedHardLinksAndReportsSplitOnes(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		ok(t, x.v.make("create", "a/tree/three", &wire.Make{Type: ashlar.TypeFile, Mode: 0o640}))
 		ok(t, errors.Join(x.v.Link("a/tree/one", "unchanged"), x.v.Link("a/tree/deep/two", "changed"), x.v.Link("a/tree/three", "a/tree/inner")))
 		s := x.snapshot()
@@ -134,7 +125,7 @@ func TestARestoreKeepsUnchangedHardLinksAndReportsSplitOnes(t *testing.T) {
 }
 
 func TestARestoreWritesNothingIntoTheSnapshotsDirectory(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		ok(t, errors.Join(x.v.MkdirAll("a/.snapshots/planted", 0o777), x.v.Mkdir(SnapshotsDir, 0o755), x.v.Mkdir(".snapshots/old", 0o755)))
 		ok(t, x.v.Symlink(".snapshots/old", "link"))
 		s := x.snapshot()
@@ -147,21 +138,8 @@ func TestARestoreWritesNothingIntoTheSnapshotsDirectory(t *testing.T) {
 	})
 }
 
-func TestACloneReportsThatItIsNotAtomic(t *testing.T) {
-	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-		var causes []error
-		o := TreeOptions{NotAtomic: func(cause error) { causes = append(causes, cause) }}
-		ok(t, x.v.SnapshotTree("a/tree", "walked", o))
-		x.snapshots = true
-		ok(t, x.v.SnapshotTree("a/tree", "atomic", o))
-		if len(causes) != 1 || !errors.Is(causes[0], ashlar.Unsupported) {
-			t.Errorf("the clones have reported %v", causes)
-		}
-	})
-}
-
 func TestARestoreSplitsHardLinksAtAQuota(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		names := []string{"a/tree/one", "a/tree/link", "a/tree/deep/link1", "a/tree/deep/link2"}
 		for _, name := range names[1:] {
 			ok(t, x.v.Link(names[0], name))
@@ -188,7 +166,7 @@ func TestARestoreSplitsHardLinksAtAQuota(t *testing.T) {
 }
 
 func TestARestoreRemovesOnlyAbandonedTemporaryFiles(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		s := x.snapshot()
 		running, release := x.v.claimTempNames()
 		defer release()
@@ -208,7 +186,7 @@ func TestARestoreRemovesOnlyAbandonedTemporaryFiles(t *testing.T) {
 }
 
 func TestACanceledRestoreCompletesTheFileThatItHasBegun(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		s := x.snapshot()
 		ok(t, x.v.Chmod("a/tree/deep/two", 0o600))
 		x.restoreAndCancel(s, "a/tree/deep", "a/tree/deep/two") // the file still has its temporary name
@@ -219,7 +197,7 @@ func TestACanceledRestoreCompletesTheFileThatItHasBegun(t *testing.T) {
 }
 
 func TestARestoreFollowsOnlyTheSymbolicLinksOfTheSnapshot(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		ok(t, errors.Join(x.v.Symlink("/a/../a/tree", "same"), x.v.Symlink("a/tree", "changed"), x.v.Mkdir("victim", 0o755)))
 		ok(t, x.v.make("create", "victim/two", &wire.Make{Type: ashlar.TypeFile}))
 		s, victim := x.snapshot(), x.attr("victim/two")
@@ -243,7 +221,7 @@ func TestARestoreFollowsOnlyTheSymbolicLinksOfTheSnapshot(t *testing.T) {
 }
 
 func TestARestoreToANewPathRemovesOnlyAbandonedTrees(t *testing.T) {
-	withSnapshots(t, func(t *testing.T, x *scheduling) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
 		s := x.snapshot()
 		var temporary []string
 		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{To: "first", Restored: func(name string) {

@@ -16,8 +16,10 @@ import (
 // Info is what is shown of a schedule.
 type Info struct {
 	admin.Schedule
-	Next      time.Time                  `json:"next"`
-	State     string                     `json:"state"`
+	Next  time.Time `json:"next"`
+	State string    `json:"state"`
+	// Warning is set if the retention of the schedule does not fit in the limit of snapshots.
+	Warning   string                     `json:"warning,omitempty"`
 	Snapshots []client.ScheduledSnapshot `json:"snapshots,omitzero"`
 }
 
@@ -45,7 +47,7 @@ func (i *Info) Trouble() string {
 	case "late":
 		return fmt.Sprintf("snapshot schedule %s is late: the snapshot that was due at %s is not finished", i.Name, i.Next.Local().Format(time.DateTime))
 	}
-	return ""
+	return i.Warning
 }
 
 // List describes all schedules.
@@ -53,7 +55,11 @@ func List(ctx context.Context, docs ashlar.DocumentReader) ([]Info, error) {
 	all, _, err := admin.ReadSchedules(ctx, docs)
 	out := []Info{}
 	for _, s := range all {
-		out = append(out, Describe(s, time.Now()))
+		i := Describe(s, time.Now())
+		if err := client.CheckRetention(&s, all); err != nil {
+			i.Warning = err.Error()
+		}
+		out = append(out, i)
 	}
 	return out, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/schedule/jobloop"
 )
 
@@ -119,4 +120,23 @@ func TestARunEndsWithItsScheduleOrTheLead(t *testing.T) {
 			t.Error("it goes on without the lead")
 		}
 	})
+}
+
+func TestListReportsARetentionThatExceedsTheLimit(t *testing.T) {
+	docs := new(documenttest.Memory)
+	for name, hours := range map[string]int64{"long": 1000, "short": 24} {
+		s := admin.Schedule{Name: name, Volume: name, Path: "/", Every: 3600, Keep: hours * 3600}
+		s.ID, s.Changed = name, time.Now()
+		value, err := json.Marshal(s)
+		if err == nil {
+			err = docs.PutDocuments(t.Context(), ashlar.Document{Name: admin.ScheduleDocuments + name, Value: value})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	all, err := List(t.Context(), docs)
+	if err != nil || len(all) != 2 || !strings.Contains(all[0].Trouble(), "the limit is 900") || all[1].Trouble() != "" {
+		t.Errorf("got %+v, %v", all, err)
+	}
 }

@@ -117,12 +117,8 @@ func (o *snapshotOptions) run(ctx context.Context, inv *command.Invocation, from
 			dst.Name = path.Join(dst.Name, path.Base(src.Name))
 		}
 		b := command.NewBar(inv, "files and directories", 0, false)
-		var notAtomic error
-		err = v.SnapshotTree(src.Name, dst.Name, client.TreeOptions{Made: func(string) { b.Add(1) }, NotAtomic: func(cause error) { notAtomic = cause }})
-		if b.Done(err); err == nil && notAtomic != nil {
-			return cmderr.Hintf(command.Failf(ashlar.Conflict, "the snapshot was created, but the files of %s were not captured at a single point in time: %s", from, command.PrintableError(notAtomic)),
-				"if the files must match each other, remove the cause or stop the programs that write to them, and take the snapshot again")
-		}
+		err = v.Snapshot(src.Name, dst.Name, func(string) { b.Add(1) })
+		b.Done(err)
 		return err
 	})
 }

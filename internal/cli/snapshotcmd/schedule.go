@@ -70,8 +70,7 @@ The source is a path in a volume (VOLUME:/PATH), a path on a mounted volume
 (which must begin with / or .), or an image.
 
 For a path, the schedule takes snapshots of the whole volume, and fails while
-the path does not exist. If the volume has 900 snapshots, or during some
-upgrades, it only clones the path. The files appear as
+the path does not exist or the volume has 900 snapshots. The files appear as
 VOLUME:/.snapshots/@GMT-TIME/PATH. SMB clients see them as Previous Versions.
 Snapshots of images are named IMAGE@NAME-TIME.
 
@@ -190,7 +189,7 @@ is one of:
   ok      The schedule is up to date.
   due     A snapshot is waiting or being taken.
   late    A snapshot is overdue.
-  failed  The last attempt failed and will be retried, or made only a clone.
+  failed  The last attempt failed and will be retried.
 
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 		Example: `  ashlar snapshot schedule list

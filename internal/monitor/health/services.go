@@ -90,6 +90,8 @@ func scheduleRisks(all []schedule.Info) (out []wire.Risk) {
 		next := "the schedule retries automatically"
 		if i.State == "late" {
 			next = "resolve any other problem, and wait for the snapshot; if the schedule is often late, add it again with --replace and a longer --every"
+		} else if i.State != "failed" {
+			next = "add the schedule again with --replace and a shorter --keep"
 		}
 		if what := i.Trouble(); what != "" {
 			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskSchedule, Subject: i.Name,

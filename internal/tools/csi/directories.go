@@ -135,9 +135,7 @@ func cloneData(v *client.Volume, source handle, to string) error {
 	if err != nil {
 		return err
 	}
-	var notAtomic error
-	err = v.SnapshotTree(path.Join(source.dir(), dataDir), to, client.TreeOptions{NotAtomic: func(cause error) { notAtomic = cause }})
-	if err := cmp.Or(err, notAtomic); err != nil {
+	if err := v.Snapshot(path.Join(source.dir(), dataDir), to, nil); err != nil {
 		return err
 	}
 	// A deletion renames the source before it removes any file.

@@ -111,7 +111,7 @@ func (b *behind) askLocked() <-chan struct{} {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		a.asked = nil
-		if err != nil || r.Bytes == 0 { // an earlier release does not know the question
+		if err != nil || r.Bytes == 0 {
 			a.bytes, a.until = 0, time.Now().Add(allowanceNone)
 			return
 		}

@@ -57,7 +57,7 @@ func TestWhatWasClosedHasRoom(t *testing.T) {
 }
 
 // What does not fit into the allowance is written before its close returns: so is all if
-// the leader knows of none. What was written makes room.
+// the leader grants none. What was written makes room.
 func TestClosesBeyondTheAllowanceWait(t *testing.T) {
 	for allowance, want := range map[uint64]int{0: 0, 30 << 10: 2} {
 		c := filetest.New()
@@ -151,31 +151,4 @@ func TestAFileEndsWhereItHadNoRoom(t *testing.T) {
 	if at := h.Attr(); at.Size != end+2*file.PieceSize {
 		t.Errorf("it has %d bytes after a write further on", at.Size)
 	}
-}
-
-// Files are closed, and before they are committed a master of an earlier release leads.
-func TestWhatWasClosedIsCommittedByAnEarlierRelease(t *testing.T) {
-	c := filetest.New()
-	a, cl := newBehind(c)
-	gate := make(chan struct{})
-	cl.SetFault(func(op string) error {
-		if op == "write" {
-			<-gate
-		}
-		return nil
-	})
-	for k := range 3 {
-		ok(t, small(t, a, fmt.Sprint("f", k)))
-	}
-	c.Downgrade()
-	close(gate)
-	b, _ := newFS(c)
-	for k := range 3 {
-		h := open(t, b, fmt.Sprint("f", k), file.Read)
-		if got := contents(t, h); len(got) != 8 {
-			t.Errorf("f%d has %d bytes", k, len(got))
-		}
-		ok(t, h.Close(ctx))
-	}
-	ok(t, a.Close(ctx))
 }

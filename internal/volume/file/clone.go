@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -25,12 +24,7 @@ func (fs *FS) Clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone) (ashla
 	if i := fs.files.state(m.Source); i != nil {
 		_ = i.refresh(ctx) // it has another layer now; if this fails, its first use finds out
 	}
-	// Chunkservers of earlier releases freeze a layer without syncing it.
-	err := fs.syncRef(ctx, &Ref{Object: e.Object, Owner: a.Inode}, a.Size)
-	if errors.Is(err, object.ErrGroupGone) { // the clone lacks the same data as its source
-		return a, nil
-	}
-	return a, fs.unlessNoGrant(err)
+	return a, nil
 }
 
 func (fs *FS) clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone, e *wire.Entry) error {
@@ -149,7 +143,6 @@ func (i *inode) cloneIn(ctx context.Context, t *term, src *inode, srcOff, off, n
 	if off == 0 && n >= shareMin && n == src.view().Size && n >= i.view().Size {
 		switch err := i.share(ctx, src); ashlar.KindOf(err) {
 		case ashlar.Busy, ashlar.TooManyLinks: // it is open elsewhere, or the source was cloned too often
-		case ashlar.Invalid, ashlar.Unsupported: // an earlier release leads
 		case ashlar.Permission: // masters that squash root go by the modes of now
 		default:
 			return err

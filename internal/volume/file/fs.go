@@ -208,10 +208,3 @@ func (fs *FS) Pending(ino ashlar.Inode) bool {
 	i := fs.files.state(ino)
 	return i != nil && i.pending()
 }
-
-// Leases returns the leases held, for the session's hello to a new leader: no
-// answer of the one before adds any after that.
-func (fs *FS) Leases() []wire.HeldLease {
-	fs.grants.newLeader()
-	return fs.Tree.Leases()
-}

@@ -194,7 +194,7 @@ func (g *grants) mayHave(ino ashlar.Inode, f *fileLocks) bool {
 func (g *grants) ask(in ashlar.SessionID, ino ashlar.Inode, f *fileLocks, move chan struct{}) {
 	r := new(wire.DelegatedLocks)
 	if err := g.fs.o.Meta.DoIn(g.fs.work.Base, in, ashlar.Cred{Checked: true}, &wire.DelegateLocks{Inode: ino}, r); err != nil {
-		r.Granted = false // by a leader of an earlier release, for one
+		r.Granted = false
 	}
 	g.mu.Lock()
 	if f.moving != move { // the session was lost
@@ -239,7 +239,7 @@ func (g *grants) giveBack(ctx context.Context, ino ashlar.Inode, least time.Dura
 	}
 	err := g.fs.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, nil)
 	if err != nil && ctx.Err() == nil && in != 0 && g.fs.o.Meta.Session() == in {
-		g.setAgain(in, m)
+		g.loseLocks(m)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -264,22 +264,11 @@ func (g *grants) showWritten(ctx context.Context, ino ashlar.Inode) {
 	}
 }
 
-// setAgain returns locks to a leader of an earlier release: one by one. What somebody else
-// gets in between is lost.
-func (g *grants) setAgain(in ashlar.SessionID, m *wire.ReturnLocks) {
-	set := func(c wire.LockClass, owner uint64, e wire.LockRange) bool {
-		l := wire.Lock{Inode: m.Inode, Class: c, Type: e.Type, Owner: owner, Start: e.Start, End: e.End, PID: e.PID}
-		r := new(wire.LockReply)
-		return g.fs.o.Meta.DoIn(g.fs.work.Base, in, ashlar.Cred{Checked: true}, &wire.SetLock{Lock: l}, r) == nil && r.Granted
-	}
-	all := wire.LockRange{End: wire.LockEnd}
-	set(wire.LockOFD, wire.LockDelegate, all)
-	set(wire.LockFlock, wire.LockDelegate, all)
-	for _, o := range m.Held {
-		for _, e := range o.Ranges {
-			if i := g.fs.files.state(m.Inode); !set(o.Class, o.Owner, e) && i != nil {
-				i.loseLocksOf(locker{o.Class, o.Owner})
-			}
+// loseLocks fails the handles that hold locks which the masters have refused to take back.
+func (g *grants) loseLocks(m *wire.ReturnLocks) {
+	if i := g.fs.files.state(m.Inode); i != nil {
+		for _, o := range m.Held {
+			i.loseLocksOf(locker{o.Class, o.Owner})
 		}
 	}
 }
@@ -294,13 +283,6 @@ func (g *grants) granted() (inos []ashlar.Inode) {
 		}
 	}
 	return inos
-}
-
-// newLeader has the masters grant all locks: their leader may be of a release that recalls none.
-func (g *grants) newLeader() {
-	if inos := g.granted(); len(inos) > 0 {
-		g.fs.work.Go(func() { g.giveBackAll(g.fs.work.Base, inos) })
-	}
 }
 
 // giveBackAll returns the locks of many files.

@@ -163,33 +163,21 @@ func TestLocksGrantedHereGoWithTheSession(t *testing.T) {
 	_ = h.Close(ctx)
 }
 
-// A leader of an earlier release grants all locks itself, and recalls none. Whoever has granted
-// some until then tells it as soon as it says hello.
-func TestALeaderOfAnEarlierReleaseIsToldOfLocks(t *testing.T) {
+func TestLocksThatTheMastersRefuseToTakeBackAreLost(t *testing.T) {
 	c := filetest.New()
-	a, _ := newFS(c)
-	b, _ := newFS(c)
+	a, cl := newFS(c)
 	h := create(t, a, "f")
 	sets(t, h, lockOf(1, wire.Exclusive, 0, 9), true)
-	sets(t, h, lockOf(2, wire.Exclusive, 10, 19), true)
-	c.Downgrade()
-	g := open(t, b, "f", rw)
-	sets(t, g, lockOf(1, wire.Exclusive, 0, 9), false)
-	a.Leases()
-	waitFor(t, "what is not locked can be", func() bool {
-		granted, err := g.SetLock(ctx, lockOf(1, wire.Exclusive, 20, 29))
-		return err == nil && granted
+	cl.SetFault(func(op string) error {
+		if op == "ReturnLocks" {
+			return ashlar.Stale
+		}
+		return nil
 	})
-	waitFor(t, "all is told", func() bool {
-		r, err := g.TestLock(ctx, lockOf(1, wire.Exclusive, 15, 15))
-		return err == nil && r.Lock.PID == 2
-	})
-	sets(t, g, lockOf(1, wire.Exclusive, 5, 5), false)
-	sets(t, g, lockOf(1, wire.Exclusive, 15, 15), false)
-	sets(t, h, lockOf(1, wire.Unlocked, 0, wire.LockEnd), true)
-	sets(t, g, lockOf(1, wire.Exclusive, 5, 5), true)
-	ok(t, h.Close(ctx))
-	ok(t, g.Close(ctx))
+	a.Recall(h.Inode(), wire.LeaseNone)
+	if err := h.WriteAt(ctx, []byte("late"), 0); !errors.Is(err, ashlar.IO) {
+		t.Errorf("got %v, want an I/O error", err)
+	}
 }
 
 // lockedBytes is what locks mean: for every byte, owner and class, a type.

@@ -15,7 +15,7 @@ import (
 // withOwnerQuota returns a client that buffers changes, in a volume with one user or group quota.
 func withOwnerQuota(t *testing.T, owner wire.QuotaOwner, set uint8, limit uint64) (*filetest.Cluster, *file.FS) {
 	c := filetest.New()
-	c.Allowance = 1 << 30 // a leader of the current release
+	c.Allowance = 1 << 30
 	ok(t, c.Client().Do(ctx, root, &wire.SetOwnerQuota{Root: filetest.Root, Owner: owner, Set: set, Bytes: limit, Inodes: limit}, nil))
 	if set == wire.QuotaInodes {
 		fs, _ := newBehind(c)

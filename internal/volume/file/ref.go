@@ -18,9 +18,4 @@ type (
 	Listing = names.Listing
 	// Watch detects whether anyone but one caller changes the metadata of an inode.
 	Watch = names.Watch
-	// Hold delays changes of the names in some directories.
-	Hold = names.Hold
 )
-
-// HoldMax is how many directories a Hold should have at most.
-const HoldMax = names.HoldMax

@@ -66,7 +66,6 @@ func TestLocksAndWritesAreLostIfAnotherClientLockedOrChangedTheFile(t *testing.T
 			ok(t, g.Close(ctx))
 		},
 		"written without a lock": func(t *testing.T, _ *filetest.Cluster, b *file.FS) { overwrite(t, b, "ONE;")() },
-		"an older leader":        func(_ *testing.T, c *filetest.Cluster, _ *file.FS) { c.Downgrade() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bothGrantors(t, func(t *testing.T, c *filetest.Cluster, cl *filetest.Client, h *file.Handle, b *file.FS) {

@@ -206,19 +206,6 @@ func TestAnOperationThatWaitedForADroppedChangeFails(t *testing.T) {
 	}
 }
 
-func TestALeaderWithoutReplayGetsNoLateChange(t *testing.T) {
-	c := filetest.New()
-	a, b, cl := twoEditors(t, c)
-	release := holdJournal(t, cl)
-	a.remove("f", false)
-	cl.Lose()
-	c.Downgrade()
-	release()
-	if err := a.fs.SyncNames(ctx); err == nil || b.list()["f"] == "" {
-		t.Errorf("fsync: %v; the directory is %v", err, b.list())
-	}
-}
-
 // forgetful is a leader that no longer knows what became of a journal when its client wakes.
 type forgetful struct {
 	*filetest.Client

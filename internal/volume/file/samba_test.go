@@ -86,18 +86,6 @@ func TestExtendedAttributesOfFilesThatAreLookedAtInTurnAreFetchedTogether(t *tes
 	}
 }
 
-func TestALeaderOfAnEarlierReleaseIsAskedForEachExtendedAttribute(t *testing.T) {
-	c := filetest.New()
-	c.Downgrade()
-	_, fs, all := attributed(t, c, 20)
-	for _, e := range all {
-		hasXattr(t, fs, e.Inode, "user.name", e.Name)
-	}
-	if n := c.Count("GetXattrs"); n > 1 {
-		t.Errorf("it was asked %d times what it does not know", n)
-	}
-}
-
 func TestExtendedAttributesThatWereFetchedLongAgoMakeRoom(t *testing.T) {
 	synctest.Test(t, testEvictionOfXattrs)
 }

@@ -1,7 +1,6 @@
 package file_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -144,60 +143,25 @@ func TestANewFileIsSyncedAndCommittedAtTheSameTime(t *testing.T) {
 }
 
 func TestAttributesAndSizeAreSavedWhenTheyCannotGoTogether(t *testing.T) {
-	oldLeader := ashlar.E("decode", ashlar.Corrupt, "", nil)
-	for name, refusal := range map[string]error{"an older leader": oldLeader, "a refusal": ashlar.E("commit", ashlar.Quota, "", nil)} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := filetest.New()
-				fs, cl := journaling(t, c)
-				var tries atomic.Int32
-				cl.SetFault(func(op string) error {
-					if op != "JournalCommit" {
-						return nil
-					}
-					tries.Add(1)
-					return refusal
-				})
-				for _, name := range []string{"first", "second"} {
-					h := beginAsSamba(t, fs, name)
-					ok(t, h.Sync(ctx, false))
-					isSaved(t, cl, h, name)
-					ok(t, h.Close(ctx))
-				}
-				if errors.Is(refusal, ashlar.Corrupt) != (tries.Load() == 1) {
-					t.Errorf("the leader was asked %d times", tries.Load())
-				}
-			})
-		})
-	}
-}
-
-// downgrading applies a JournalCommit, and then answers as the older leader that gets the retry.
-type downgrading struct{ *filetest.Client }
-
-func (d downgrading) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
-	err := d.Client.DoIn(ctx, in, cred, body, reply)
-	if _, is := body.(*wire.JournalCommit); is && err == nil {
-		return ashlar.E("decode", ashlar.Corrupt, "", nil)
-	}
-	return err
-}
-
-func TestAnOlderLeaderDoesNotGetChangesThatItsPredecessorApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := filetest.New()
-		cl := c.Client()
-		fs := file.New(file.Options{Meta: downgrading{cl}, Data: cl, Volume: c.Volume(), Lease: cl.LeaseLeft, WriteBehind: true})
-		cl.Attach(fs)
-		warmJournal(t, c, fs)
-		h := beginAsSamba(t, fs, "file")
-		journals := c.Count("Journal")
-		ok(t, h.Sync(ctx, false))
-		isSaved(t, cl, h, "file")
-		if c.Count("JournalCommit") != 1 || c.Count("Journal") != journals {
-			t.Errorf("the changes were sent %d times with the size, and %d times alone", c.Count("JournalCommit"), c.Count("Journal")-journals)
+		fs, cl := journaling(t, filetest.New())
+		var tries atomic.Int32
+		cl.SetFault(func(op string) error {
+			if op != "JournalCommit" {
+				return nil
+			}
+			tries.Add(1)
+			return ashlar.E("commit", ashlar.Quota, "", nil)
+		})
+		for _, name := range []string{"first", "second"} {
+			h := beginAsSamba(t, fs, name)
+			ok(t, h.Sync(ctx, false))
+			isSaved(t, cl, h, name)
+			ok(t, h.Close(ctx))
 		}
-		ok(t, h.Close(ctx))
+		if tries.Load() != 2 {
+			t.Errorf("the leader was asked %d times", tries.Load())
+		}
 	})
 }
 

@@ -52,10 +52,6 @@ func (i *inode) commitActive(ctx context.Context, ofSync bool) error {
 		closed := m.Set.Valid&wire.CommitClosed != 0
 		var e wire.Entry
 		err := i.fs.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, &e)
-		if errors.Is(err, ashlar.Invalid) && closed { // an earlier release leads since
-			m.Set.Valid &^= wire.CommitClosed
-			err = i.fs.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, &e)
-		}
 		if errors.Is(err, ashlar.NoSession) || errors.Is(err, ashlar.OutcomeUnknown) {
 			if err := i.fs.work.Pause(ctx, &pause); err != nil {
 				return err

@@ -106,60 +106,6 @@ func TestEveryKindOfNameIsChangedUnderLeases(t *testing.T) {
 	}
 }
 
-// A leader of the first release takes no links and extended attributes in a journal. It is not sent any, also if
-// it comes to lead when some wait.
-func TestLinksAreMadeByAnEarlierLeader(t *testing.T) {
-	for _, early := range []bool{true, false} {
-		c := filetest.New()
-		if early {
-			c.Downgrade()
-		}
-		fs, cl := journaling(t, c)
-		var sending sync.Mutex
-		cl.SetFault(func(op string) error {
-			if op == "Journal" {
-				sending.Lock()
-				defer sending.Unlock()
-			}
-			return nil
-		})
-		f, err := fs.Make(ctx, root, &wire.Make{Parent: fs.Root(), Name: "f", Type: ashlar.TypeFile, Mode: 0o600, Exclusive: true})
-		ok(t, err)
-		ok(t, fs.SyncNames(ctx))
-		if !early {
-			sending.Lock()
-		}
-		links := c.Count("Link")
-		_, err = fs.Link(ctx, root, f.Inode, fs.Root(), "g")
-		ok(t, err)
-		if asked := c.Count("Link") > links; asked != early {
-			t.Errorf("the leader was asked for a link: %v", asked)
-		}
-		ok(t, fs.SetXattr(ctx, root, f.Inode, "user.x", []byte("y"), 0))
-		_, err = fs.SetAttr(ctx, root, &wire.SetAttr{Inode: f.Inode, Valid: wire.SetMode, Mode: 0o640})
-		ok(t, err)
-		_, err = fs.Remove(ctx, root, fs.Root(), "f", false)
-		ok(t, err)
-		_, err = fs.Make(ctx, root, &wire.Make{Parent: fs.Root(), Name: "f", Type: ashlar.TypeDir, Exclusive: true})
-		ok(t, err)
-		if !early {
-			c.Downgrade()
-			sending.Unlock()
-		}
-		ok(t, fs.SyncNames(ctx))
-		here, err := fs.GetAttr(ctx, root, f.Inode)
-		ok(t, err)
-		var there wire.Entry
-		ok(t, cl.Do(ctx, root, &wire.GetAttr{Inode: f.Inode}, &there))
-		if v, err := fs.GetXattr(ctx, root, f.Inode, "user.x"); string(v) != "y" {
-			t.Errorf("the attribute is %q, %v", v, err)
-		}
-		if here != there.Attr || here.Mode != 0o640 || here.Nlink != 1 || c.Inode("g") != f.Inode || c.Inode("f") == f.Inode {
-			t.Errorf("an earlier leader from the start: %v: %+v here, %+v there", early, here, there.Attr)
-		}
-	}
-}
-
 // What a change here relies on is not changed by others before the masters have it: two
 // directories, each moved below the other by one of two mounts, make no loop.
 func TestDirectoriesThatTwoMoveMakeNoLoop(t *testing.T) { synctest.Test(t, moveBelowEachOther) }

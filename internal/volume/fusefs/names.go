@@ -264,14 +264,11 @@ func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name stri
 	defer f.gone.dig()()
 	m := wire.Rename{OldParent: from, OldName: old, NewParent: to, NewName: name, Flags: in.Flags}
 	a, replaced, err := f.fs.Rename(ctx, f.cred(&in.InHeader), &m)
-	// An exchange is not retried, because older leaders would then replace the destination.
 	exchange := in.Flags&wire.RenameExchange != 0
-	if refusal := err; f.o.QuotaMove && !exchange && errors.Is(err, ashlar.CrossVolume) {
+	if f.o.QuotaMove && !exchange && errors.Is(err, ashlar.CrossVolume) {
 		across := m
 		across.Flags |= wire.RenameAcrossQuotas
-		if a, replaced, err = f.fs.Rename(ctx, f.cred(&in.InHeader), &across); errors.Is(err, ashlar.Invalid) {
-			err = refusal // the leader is older than the flag
-		}
+		a, replaced, err = f.fs.Rename(ctx, f.cred(&in.InHeader), &across)
 	}
 	f.gone.bury(&replaced)
 	if err == nil {

@@ -45,8 +45,7 @@ type Cluster struct {
 	waits   waits
 	clients []*Client
 	objects map[ashlar.LayerID]*object
-	// Allowance is how much a client may have closed and not written, in bytes; 0 is that
-	// of an earlier release, which does not know of it.
+	// Allowance is how much a client may have closed and not written, in bytes.
 	Allowance uint64
 	full      bool
 
@@ -128,14 +127,6 @@ func (c *Cluster) Inode(name string) ashlar.Inode {
 		panic(err)
 	}
 	return d.Inode
-}
-
-// Downgrade has a leader of an earlier release, which knows of no allowances, and grants all
-// locks itself.
-func (c *Cluster) Downgrade() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.Allowance = 0
 }
 
 // Holder gives leases back. file.FS is one.

@@ -23,5 +23,5 @@ func (s state) Change(_ context.Context, f func(meta.Tx, *meta.Env) (string, err
 	})
 }
 
-// SetDelegationsOff has gateways recall all delegations, as when an older node has joined.
+// SetDelegationsOff has gateways recall all delegations.
 func (c *Cluster) SetDelegationsOff(off bool) { c.delegations.SetOff(off) }

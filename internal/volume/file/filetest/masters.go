@@ -2,9 +2,11 @@ package filetest
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -18,6 +20,14 @@ import (
 
 // tx is the state. Every operation is committed before the next begins.
 type tx struct{ metatest.Mem }
+
+func (t *tx) Get(k []byte) ([]byte, bool) { return t.withSnapshots().Get(k) }
+
+func (t *tx) Scan(lo, hi []byte, fn func(k, v []byte) bool) { t.withSnapshots().Scan(lo, hi, fn) }
+
+func (t *tx) withSnapshots() key.Tx {
+	return namespace.WithSnapshots(&t.Mem, func(err error) { panic(err) })
+}
 
 func (t *tx) Rollback() { t.Discard() }
 
@@ -49,8 +59,6 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 	switch m := o.Body.(type) {
 	case *wire.Release:
 		return &wire.Empty{}, c.back(o.Session, nil, m.Inodes)
-	case *wire.CreateSnapshot:
-		return nil, e(ashlar.Unsupported, "these masters take no volume snapshots")
 	case *wire.ReturnLeases:
 		return &wire.Empty{}, c.back(o.Session, m.Leases, nil)
 	case *wire.WaitLock:
@@ -200,15 +208,15 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.commit()
-	if err := c.unknown(o.Body); err != nil {
-		return nil, err
-	}
 	env := &meta.Env{Now: c.tick(), Placer: metatest.Groups(8), Space: c, Locks: c.waits.q}
 	if wire.Changes(o.Body) {
 		c.seq++
 		o.Seq, o.Lowest = c.seq, c.seq
 	}
 	r, err := c.evaluatePastLapsed(env, o)
+	if need, ok := errors.AsType[*namespace.NeedSnapshot](err); ok {
+		r, err = c.snapshot(need, env, o)
+	}
 	for n := meta.AsNeedCut(err); n != nil; n = meta.AsNeedCut(err) {
 		if inos, _ := leasing.AsksOf(o.Body); c.leases.Blocked(o.Session, inos, wire.LeaseNone) {
 			return nil, &leasing.Recall{Inodes: inos} // here nothing can wait once the cut has begun
@@ -252,26 +260,33 @@ func (c *Cluster) evaluatePastLapsed(env *meta.Env, o *wire.Operation) (wire.Mes
 	return nil, err
 }
 
-// unknown refuses what the leader's release does not know. c.mu must be held.
-func (c *Cluster) unknown(body wire.Message) error {
-	if c.Allowance > 0 {
-		return nil
-	}
-	switch m := body.(type) {
-	case *wire.GetAllowance, *wire.StatSpace, *wire.GetRoom, *wire.DelegateLocks, *wire.ReturnLocks, *wire.ReclaimLocks, *wire.GetJournalKinds, *wire.Replay, *wire.JournalCommit, *wire.GetXattrs, *wire.LapseTenant, *wire.FindTenant:
-		return e(ashlar.Corrupt, "unknown message")
-	case *wire.Journal:
-		for k := range m.List {
-			if wire.JournalKindOf(m.List[k].Body) != 0 {
-				return e(ashlar.Corrupt, "unknown change")
-			}
+// snapshot takes a volume snapshot, once no client has an exclusive lease. c.mu must be held.
+func (c *Cluster) snapshot(need *namespace.NeedSnapshot, env *meta.Env, o *wire.Operation) (wire.Message, error) {
+	writers := lease.Selection{Volume: need.Volume, Keep: wire.LeaseShared}
+	if inos, _ := c.leases.Select(writers, func(ashlar.Inode) ashlar.VolumeID { return need.Volume }); len(inos) > 0 {
+		sweep := c.leases.Sweep(inos, writers.Keep)
+		c.mu.Unlock()
+		for done, changed := sweep.Done(); !done; done, changed = sweep.Done() {
+			c.recall()
+			<-changed
 		}
-	case *wire.Commit:
-		if m.Set.Valid&wire.CommitClosed != 0 {
-			return e(ashlar.Invalid, "commit")
-		}
+		c.mu.Lock()
+		return c.snapshot(need, env, o)
 	}
-	return nil
+	c.seq++ // other operations may have run meanwhile
+	o.Seq, o.Lowest, env.Now = c.seq, c.seq, c.tick()
+	if err := namespace.PrepareSnapshot(&c.tx, env.Now, need); err != nil {
+		return nil, err
+	}
+	s, err := namespace.BeginSnapshot(&c.tx, env.Now, need)
+	if err != nil {
+		return nil, err
+	}
+	c.tx.Commit()
+	sealed := *env
+	sealed.Sealed = s.ID
+	r, _, err := c.leasing.Evaluate(&c.tx, &sealed, o)
+	return r, err
 }
 
 // cut makes a cut, and the change that needs it (I-10). c.mu must be held.

@@ -28,7 +28,7 @@ func (c *Cluster) cutObject(n *meta.NeedCut) {
 	o := c.object(n.Layer)
 	if n.Freeze {
 		for _, head := range n.Cuts[0].Heads {
-			c.objects[head] = &object{gen: 1, data: bytes.Clone(o.data), stable: bytes.Clone(o.stable)}
+			c.objects[head] = &object{gen: 1, data: bytes.Clone(o.data), stable: bytes.Clone(o.data)} // a freeze syncs
 		}
 		c.objects[n.Layer] = &object{gen: merged}
 		return

@@ -52,7 +52,7 @@ func (t *Tree) commitWithJournal(ctx context.Context, in ashlar.SessionID, m *wi
 // leases.mu must be held.
 func (t *Tree) mayCarry(ino ashlar.Inode) bool {
 	j := &t.leases.journal
-	if len(j.waiting) == 0 || j.replaying() || j.carryRefused != 0 && t.o.Clock.Now().Sub(j.carryRefused) < takenAgain {
+	if len(j.waiting) == 0 || j.replaying() {
 		return false
 	}
 	return carries(&wire.Commit{Inode: ino}, j.waiting)
@@ -82,25 +82,14 @@ func (t *Tree) sendWithCommit(in ashlar.SessionID, part []*entry) (applied bool,
 	if r == nil {
 		return false, nil
 	}
-	ctx, cred, e := t.work.Base, ashlar.Cred{Checked: true}, new(wire.Entry)
-	err = t.leader.DoIn(ctx, in, cred, &wire.JournalCommit{Journal: journalOf(part), Commit: *r.commit}, e)
+	e := new(wire.Entry)
+	err = t.leader.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, &wire.JournalCommit{Journal: journalOf(part), Commit: *r.commit}, e)
 	switch {
 	case err == nil:
 		r.reply = e
 		return true, nil
 	case errors.Is(err, ashlar.NoSession), errors.Is(err, ashlar.OutcomeUnknown):
 		return false, err
-	case !errors.Is(err, ashlar.Corrupt):
-		return false, nil
 	}
-	// The leader is older than 0.9.0. Its predecessor may have applied an earlier attempt. Under the
-	// exclusive lease, nothing else can have changed the ctime.
-	t.leases.mu.Lock()
-	t.leases.journal.carryRefused = t.o.Clock.Now()
-	t.leases.mu.Unlock()
-	err = t.leader.DoIn(ctx, in, cred, &wire.GetAttr{Inode: r.commit.Inode}, e)
-	if errors.Is(err, ashlar.NoSession) {
-		err = ashlar.E("change", ashlar.OutcomeUnknown, "", nil)
-	}
-	return err == nil && e.Attr.Ctime != part[0].Was, err
+	return false, nil
 }

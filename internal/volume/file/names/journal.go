@@ -40,34 +40,30 @@ const (
 // journal is what was changed here and the leader does not know. leases.mu guards
 // it.
 type journal struct {
-	waiting      []*entry
-	since        clock.Time       // when the first of those was made
-	made, done   uint64           // numbers of the last change, and of the last that the leader knows
-	told         chan struct{}    // closed and replaced when done rises
-	hurry        chan struct{}    // of capacity 1: somebody waits
-	urgent       uint64           // number of the last change that hurry was signaled for
-	running      bool             // it is being sent
-	stopped      bool             // see StopJournal
-	places       map[place]uint64 // names that were changed, by the last change
-	inodes       map[ashlar.Inode]noted
-	free, end    ashlar.Inode // numbers for inodes to be made
-	reserving    bool
-	changing     map[ashlar.Inode]int // by operations under way that the leader makes
-	takes        taken
-	spool        *spool.Spool // nil for none
-	replay       replay
-	rider        *rider                 // a commit that may go with the next batch
-	carryRefused clock.Time             // when a leader last did not know wire.JournalCommit; 0 for never
-	apart        uint64                 // changes up to this one are sent as operations of their own
-	err          error                  // of a change that was refused, of which nobody was told
-	lost         map[ashlar.Inode]error // likewise, by what it concerned
+	waiting    []*entry
+	since      clock.Time       // when the first of those was made
+	made, done uint64           // numbers of the last change, and of the last that the leader knows
+	told       chan struct{}    // closed and replaced when done rises
+	hurry      chan struct{}    // of capacity 1: somebody waits
+	urgent     uint64           // number of the last change that hurry was signaled for
+	running    bool             // it is being sent
+	stopped    bool             // see StopJournal
+	places     map[place]uint64 // names that were changed, by the last change
+	inodes     map[ashlar.Inode]noted
+	free, end  ashlar.Inode // numbers for inodes to be made
+	reserving  bool
+	changing   map[ashlar.Inode]int // by operations under way that the leader makes
+	spool      *spool.Spool         // nil for none
+	replay     replay
+	rider      *rider                 // a commit that may go with the next batch
+	err        error                  // of a change that was refused, of which nobody was told
+	lost       map[ashlar.Inode]error // likewise, by what it concerned
 }
 
 // entry is a change with what it concerns.
 type entry struct {
 	wire.Journaled
 	number   uint64
-	apart    bool // it was sent as an operation of its own
 	inodes   []ashlar.Inode
 	places   []place
 	inodesOf [4]ashlar.Inode // most have no more
@@ -239,18 +235,11 @@ func (t *Tree) send(part []*entry) *wire.JournalReply {
 
 // sendJournal sends changes in the session that holds their leases.
 func (t *Tree) sendJournal(in ashlar.SessionID, part []*entry) (*wire.JournalReply, error) {
-	if t.goApart(part, nil) {
-		return t.sendApart(in, part), nil
-	}
 	if applied, err := t.sendWithCommit(in, part); applied || err != nil {
 		return &wire.JournalReply{Results: make([]wire.JournalResult, len(part))}, err
 	}
 	m, r := journalOf(part), new(wire.JournalReply)
-	err := t.leader.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, &m, r)
-	if t.goApart(part, err) {
-		return t.sendApart(in, part), nil
-	}
-	return r, err
+	return r, t.leader.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, &m, r)
 }
 
 func journalOf(part []*entry) wire.Journal {
@@ -281,9 +270,6 @@ func (t *Tree) journaled(part []*entry, r *wire.JournalReply) int {
 				l.unlist(l.m[m.Parent]) // see listMade
 			}
 			continue
-		}
-		if e.apart {
-			doubtful = append(doubtful, e.inodes...) // they were changed at another time
 		}
 		if m, ok := e.Body.(*wire.Make); ok && res.Limited && l.m[m.Parent] != nil {
 			l.m[m.Parent].counted = limited
@@ -323,9 +309,6 @@ func (t *Tree) journaled(part []*entry, r *wire.JournalReply) int {
 			}
 		}
 		j.done = e.number
-	}
-	if part[0].apart {
-		j.apart = j.made // those were noted before it was known what is different
 	}
 	j.waiting = slices.Delete(j.waiting, 0, len(part))
 	j.since = t.o.Clock.Now()

@@ -55,7 +55,6 @@ type leases struct {
 	follow   following
 	fetched  fetched
 	counts   changeCounts
-	holds    []*Hold
 }
 
 // Lease is a lease and what is known under it. leases.mu guards it.
@@ -186,11 +185,7 @@ func (t *Tree) Accepted() time.Duration {
 
 // Do has the leader do an operation and takes in what its answer tells.
 func (t *Tree) Do(ctx context.Context, cred ashlar.Cred, m, reply wire.Message) error {
-	end, err := t.beginChange(ctx, m)
-	if err != nil {
-		return err
-	}
-	defer end()
+	defer t.beginChange(ctx, m)()
 	defer t.leases.leaves(m)()
 	asked := t.leases.ask()
 	return t.answered(ctx, asked, m, reply, t.o.Meta.Do(ctx, cred, m, reply))

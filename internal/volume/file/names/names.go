@@ -3,7 +3,6 @@ package names
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -259,20 +258,12 @@ func (t *Tree) StatFS(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode) (
 func (t *Tree) StatSpace(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode) (wire.StatFSReply, error) {
 	var r wire.StatFSReply
 	err := t.o.Meta.Do(ctx, cred, &wire.StatSpace{Inode: ino}, &r)
-	if kind := ashlar.KindOf(err); kind == ashlar.Corrupt || kind == ashlar.Unsupported { // a leader before 0.7.0
-		return t.StatFS(ctx, cred, ino)
-	}
 	return r, err
 }
 
 // QuotaRoom returns by how much quotas allow a file to grow.
 func (t *Tree) QuotaRoom(ctx context.Context, ino ashlar.Inode) (wire.Room, error) {
 	var r wire.Room
-	cred := ashlar.Cred{Checked: true}
-	err := t.o.Meta.Do(ctx, cred, &wire.GetRoom{Inode: ino}, &r)
-	if kind := ashlar.KindOf(err); kind == ashlar.Corrupt || kind == ashlar.Unsupported { // a leader before 0.13.0
-		s, err := t.StatFS(ctx, cred, ino)
-		return wire.Room{Tree: s.Left, User: math.MaxUint64, Group: math.MaxUint64}, err
-	}
+	err := t.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetRoom{Inode: ino}, &r)
 	return r, err
 }

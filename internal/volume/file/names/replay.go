@@ -58,8 +58,8 @@ func (r *records) expect(e *entry) {
 	}
 }
 
-// sendReplay sends changes of a lost session. A leader of a release without wire.Replay cannot
-// check them, so they are dropped. unsure says that an earlier attempt may have applied them.
+// sendReplay sends changes of a lost session.
+// unsure says that an earlier attempt may have applied them.
 func (t *Tree) sendReplay(part []*entry, state replay, unsure bool) (*wire.JournalReply, error) {
 	if state.dropped(part[0].number) {
 		return nil, ashlar.Stale
@@ -103,8 +103,6 @@ func (j *journal) refused(t *Tree, e *entry, what ashlar.Kind) {
 		switch {
 		case e.number > r.dropFrom:
 			why = "an earlier change of the expired session was discarded"
-		case what == ashlar.Corrupt:
-			why = "the session expired, and the leader cannot validate the change; upgrade the masters if they run an older release"
 		case what == ashlar.Stale:
 			why = "the session expired, and another client has modified the same files or directories"
 		}

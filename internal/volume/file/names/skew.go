@@ -37,7 +37,7 @@ func (t *Tree) trackSkew() {
 	defer t.tracking.Store(false)
 	for t.work.WaitAtMost(t.work.Base, nil, skewRefresh) == nil && t.skew.Load() != 0 {
 		var reply wire.ClockReply
-		if t.leader.Do(t.work.Base, ashlar.Cred{Checked: true}, &wire.GetClock{}, &reply) == nil { // fails before 0.7.0
+		if t.leader.Do(t.work.Base, ashlar.Cred{Checked: true}, &wire.GetClock{}, &reply) == nil {
 			t.setSkew(reply.Cluster)
 		}
 	}

@@ -121,9 +121,6 @@ func (t *Tree) evaluate(cred *ashlar.Cred, body wire.Message, e *wire.Entry) (mi
 			if missing, may := t.raise(r); missing != nil || !may {
 				return missing
 			}
-			if ok, missing := t.taken(body); !ok {
-				return missing
-			}
 			*e = *reply
 			break
 		}

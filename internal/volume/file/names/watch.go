@@ -74,24 +74,17 @@ func (w *Watch) Undisturbed() bool {
 	return l.firm(w.lease.ino) == w.lease && w.lease.unknown == w.unknown && w.changesByOthers() == w.others
 }
 
-// beginChange counts an operation that changes metadata, once no Hold delays it. end must be
-// called when its answer has been taken in.
-func (t *Tree) beginChange(ctx context.Context, body wire.Message) (end func(), err error) {
+// beginChange counts an operation that changes metadata. end must be called when its reply has
+// been applied to the cache.
+func (t *Tree) beginChange(ctx context.Context, body wire.Message) (end func()) {
 	switch body.(type) {
 	case *wire.Make, *wire.Link, *wire.Clone, *wire.Remove, *wire.Rename, *wire.SetAttr, *wire.SetXattr, *wire.RemoveXattr:
 	default:
-		return func() {}, nil
+		return func() {}
 	}
 	inos, places := touched(body)
 	l := &t.leases
 	l.mu.Lock()
-	for h := l.holding(places); h != nil; h = l.holding(places) {
-		l.mu.Unlock()
-		if err := t.work.WaitAtMost(ctx, h.released, -1); err != nil {
-			return nil, err
-		}
-		l.mu.Lock()
-	}
 	defer l.mu.Unlock()
 	for _, p := range places {
 		inos = append(inos, p.dir)
@@ -122,7 +115,7 @@ func (t *Tree) beginChange(ctx context.Context, body wire.Message) (end func(), 
 				delete(l.counts.running, ino)
 			}
 		}
-	}, nil
+	}
 }
 
 // inodeAt returns the inode that a name is known to lead to, or anyInode. mu must be held.

@@ -2,10 +2,8 @@ package names
 
 import (
 	"context"
-	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -24,9 +22,8 @@ const (
 
 // fetched is whose extended attributes were fetched, oldest first. leases.mu guards it.
 type fetched struct {
-	inodes  []fetchedInode
-	bytes   int
-	refused clock.Time // when by a leader of an earlier release; 0 for never
+	inodes []fetchedInode
+	bytes  int
 }
 
 type fetchedInode struct {
@@ -45,10 +42,7 @@ func (t *Tree) fetchXattrs(ctx context.Context, ino ashlar.Inode) {
 	l := &t.leases
 	asked := l.ask()
 	l.mu.Lock()
-	var want []unfetched
-	if at := l.fetched.refused; at == 0 || t.o.Clock.Now().Sub(at) >= takenAgain {
-		want = l.toFetch(ino)
-	}
+	want := l.toFetch(ino)
 	l.mu.Unlock()
 	if len(want) == 0 {
 		return
@@ -57,15 +51,11 @@ func (t *Tree) fetchXattrs(ctx context.Context, ino ashlar.Inode) {
 	for _, w := range want {
 		m.Inodes = append(m.Inodes, w.x.ino)
 	}
-	err := t.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, m, r)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if errors.Is(err, ashlar.Corrupt) {
-		l.fetched.refused = t.o.Clock.Now()
-	}
-	if err != nil {
+	if t.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, m, r) != nil {
 		return
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, w := range want {
 		var of *wire.Xattrs
 		if len(r.List) > 0 && r.List[0].Inode == w.x.ino {

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"path"
@@ -10,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
 )
 
@@ -83,26 +81,6 @@ func TestASnapshotHasWhatIsRenamedAtAnyStep(t *testing.T) {
 	}
 }
 
-// A file that replaces another takes its position in the listing, which may be on a page that was read.
-func TestASnapshotHasAFileThatMovesToAnEarlierPage(t *testing.T) {
-	c := filetest.New()
-	v, cl := newVolume(c), c.Client()
-	ok(t, v.Mkdir("src", 0o755))
-	for k := range readdirBatch + 1 {
-		ok(t, v.WriteFile(fmt.Sprint("src/", k), nil, 0o644))
-	}
-	treeOf(t, v, "src/last")
-	var err error
-	moved := beforeRequest(cl, 2, func() { err = v.Rename("src/last", "src/0") }, "Readdir")
-	l, lerr := openVolume(c, cl).listTree(c.Inode("src"), "src", 0)
-	ok(t, errors.Join(err, lerr))
-	last, err := v.find(v.ctx, "src/0", false)
-	ok(t, err)
-	if !moved.Load() || !slices.Contains(l.dirs[l.root].entries, listedName{name: "0", inode: last.Inode}) {
-		t.Error("the listing lacks the file")
-	}
-}
-
 func TestSnapshotsOfABusyTreeAreComplete(t *testing.T) {
 	for _, sameClient := range []bool{false, true} {
 		c := filetest.New()
@@ -134,51 +112,5 @@ func TestSnapshotsOfABusyTreeAreComplete(t *testing.T) {
 		for k := range snapshots {
 			wantContents(t, v, fmt.Sprint("dst", k), "one", "three", "two")
 		}
-	}
-}
-
-// A directory that is not held may change during the hold only in ways that hide no file.
-func TestADirectoryThatIsNotHeldIsCheckedAfterwards(t *testing.T) {
-	for name, test := range map[string]struct {
-		moves  [][2]string
-		unsure bool
-		names  int
-	}{
-		"a file comes":          {moves: [][2]string{{"out/file", "src/file"}}, names: 2},
-		"a file goes":           {moves: [][2]string{{"src/one", "out/one"}}, names: 1},
-		"a file comes and goes": {moves: [][2]string{{"out/file", "src/file"}, {"src/file", "out/file"}}, unsure: true},
-		"a directory comes":     {moves: [][2]string{{"out", "src/out"}}, unsure: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := filetest.New()
-			v, other := newVolume(c), newVolume(c)
-			treeOf(t, other, "src/one", "out/file")
-			l, err := v.listTree(c.Inode("src"), "src", 0)
-			ok(t, err)
-			for _, m := range test.moves {
-				ok(t, other.Rename(m[0], m[1]))
-			}
-			l.holdMax = 0
-			done, err := l.completeHeld(holdLongest)
-			ok(t, err)
-			if n := len(l.dirs[l.root].entries); done == test.unsure || done && n != test.names {
-				t.Errorf("done is %v, with %d names", done, n)
-			}
-		})
-	}
-}
-
-func TestASnapshotFailsIfAFileCannotBeCaught(t *testing.T) {
-	c := filetest.New()
-	v, cl := newVolume(c), c.Client()
-	treeOf(t, v, "src/saved")
-	cl.SetFault(func(op string) error {
-		if op != "Clone" {
-			return nil
-		}
-		return errors.Join(v.WriteFile("new", nil, 0o644), v.Rename("new", "src/saved"), ashlar.Stale)
-	})
-	if err := openVolume(c, cl).Snapshot("src", "dst", nil); !errors.Is(err, ashlar.Busy) {
-		t.Errorf("the snapshot ended with %v, want it to fail as busy", err)
 	}
 }
