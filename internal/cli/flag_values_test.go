@@ -29,25 +29,26 @@ func eachFlag(visit func(command string, f *pflag.Flag)) {
 }
 
 func TestEveryFlagRefusesAnEmptyValueUnlessListed(t *testing.T) {
-	var accepted, listed []string
-	eachFlag(func(command string, f *pflag.Flag) {
-		if slices.ContainsFunc([]string{"", " ", "\t", "\n", "\r\n"}, func(s string) bool { return f.Value.Set(s) == nil }) {
-			accepted = append(accepted, command+" --"+f.Name)
+	restricting := strings.Fields("allow cluster images listen option param portal role sec socket squash tls tls-cert tls-clients to users xprtsec")
+	var accepted []string
+	eachFlag(func(name string, f *pflag.Flag) {
+		accepts := slices.ContainsFunc([]string{"", " ", "\t", "\n", "\r\n"}, func(s string) bool { return f.Value.Set(s) == nil })
+		if accepts != command.MayBeEmpty(name, f) {
+			t.Errorf("%s --%s accepts an empty value: %t", name, f.Name, accepts)
+		}
+		if accepts && (slices.Contains(restricting, f.Name) || name == "key create" && f.Name != "output") {
+			t.Errorf("%s --%s restricts access and must not accept an empty value", name, f.Name)
+		}
+		if accepts {
+			accepted = append(accepted, name+" --"+f.Name)
 		}
 	})
-	restricting := strings.Fields("allow cluster images listen option param portal role sec socket squash tls tls-cert tls-clients to users xprtsec")
-	for commandName, flags := range command.EmptyAllowed {
+	for name, flags := range command.EmptyAllowed {
 		for flag := range strings.FieldsSeq(flags) {
-			listed = append(listed, commandName+" --"+flag)
-			if slices.Contains(restricting, flag) || commandName == "key create" && flag != "output" {
-				t.Errorf("%s --%s restricts access and must not be in emptyAllowed", commandName, flag)
+			if !slices.Contains(accepted, name+" --"+flag) {
+				t.Errorf("EmptyAllowed lists the unknown flag %s --%s", name, flag)
 			}
 		}
-	}
-	slices.Sort(accepted)
-	slices.Sort(listed)
-	if !slices.Equal(accepted, listed) {
-		t.Errorf("these flags accept an empty value:\n%q\nemptyAllowed lists:\n%q", accepted, listed)
 	}
 }
 

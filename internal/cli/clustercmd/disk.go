@@ -189,7 +189,7 @@ labels that the node's ashlar.toml sets for this disk.
 			if !c.Flags().Changed("labels") {
 				return cmderr.Usagef("nothing to set; give --labels")
 			}
-			if err := CheckLabels(o.labels); err != nil {
+			if err := checkLabels(o.labels); err != nil {
 				return err
 			}
 			return changeDisk(inv, a[0], "changed the labels of disk %d", func(conn *admin.Conn, id ashlar.DiskID) error {
@@ -232,8 +232,8 @@ func confirmLabels(ctx context.Context, inv *command.Invocation, conn *admin.Con
 	return inv.Confirm(effects)
 }
 
-// CheckLabels refuses an invalid label as wrong usage, before the cluster is contacted.
-func CheckLabels(labels []string) error {
+// checkLabels refuses an invalid label as wrong usage, before the cluster is contacted.
+func checkLabels(labels []string) error {
 	for _, l := range labels {
 		if !config.ValidName(l) {
 			return cmderr.Usagef("invalid label %q: %s", l, config.NameRule)

@@ -32,7 +32,7 @@ first. The node remembers the disk, and data moves to it automatically.
   ashlar disk add n2 /srv/nvme1 --labels ssd`,
 		Args: command.Args(2, 2), ValidArgsFunction: inv.CompleteFirstFromStatus(chunkserverNames),
 		RunE: func(c *cobra.Command, a []string) error {
-			if err := CheckLabels(disk.Labels); err != nil {
+			if err := checkLabels(disk.Labels); err != nil {
 				return err
 			}
 			disk.Path = a[1]
@@ -70,7 +70,7 @@ directory.
 			if err != nil {
 				return err
 			}
-			if err := CheckLabels(disk.Labels); err != nil {
+			if err := checkLabels(disk.Labels); err != nil {
 				return err
 			}
 			if len(a) > 1 {

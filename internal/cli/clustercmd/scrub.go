@@ -2,7 +2,6 @@ package clustercmd
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,9 +9,9 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/report"
 )
 
@@ -94,7 +93,7 @@ func lastScrub(d *report.DiskStatus) table.Cell {
 }
 
 func newScrubSetCmd(inv *command.Invocation) *cobra.Command {
-	var every, bandwidth string
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set", Short: "change the period or bandwidth of the automatic scrub, or switch it off",
 		Long: `Changes the settings of the automatic scrub for the whole cluster.
@@ -110,34 +109,16 @@ replica it holds. The other replicas of these groups are read at the same speed.
   ashlar scrub set --every off`,
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			s, err := parseScrubSettings(every, bandwidth)
-			if err != nil {
-				return err
+			if len(given) == 0 {
+				return command.NothingToSet(c)
 			}
+			now := schema.Scrubs.New(given)
+			s := admin.ScrubSettings{Every: now.Every, Off: given.Has("every") && now.Every == 0, Bandwidth: now.Bandwidth}
 			return changeScrub(inv, "changed the automatic scrub", func(a *admin.Conn) error { return a.SetScrub(c.Context(), s) })
 		},
 	}
-	c.Flags().StringVar(&every, "every", "", "time between two scrubs of the same data, or off (initially 30d)")
-	c.Flags().StringVar(&bandwidth, "bandwidth", "", "bytes per second that each disk may scrub (initially 16MiB)")
-	inv.CompleteFlag(c, "every", cobra.FixedCompletions([]string{"7d", "14d", "30d", "off"}, cobra.ShellCompDirectiveNoFileComp))
+	inv.AddSetFlags(c, given, schema.Scrubs.Fields)
 	return c
-}
-
-func parseScrubSettings(every, bandwidth string) (s admin.ScrubSettings, err error) {
-	if every == "" && bandwidth == "" {
-		return s, cmderr.Usagef("nothing to set; give --every or --bandwidth")
-	}
-	if s.Off = strings.EqualFold(strings.TrimSpace(every), "off"); every != "" && !s.Off {
-		if s.Every, err = config.ParseDuration(every); err != nil || s.Every < time.Second {
-			return s, cmderr.Usagef("invalid --every %q: must be a time from 1s to 365d, such as 30d, or off", every)
-		}
-	}
-	if bandwidth != "" {
-		if s.Bandwidth, err = config.ParseSize(bandwidth); err != nil || s.Bandwidth == 0 {
-			return s, cmderr.Usagef("invalid --bandwidth %q: must be bytes per second, such as 32MiB; to stop the scrub, use `ashlar scrub pause`", bandwidth)
-		}
-	}
-	return s, nil
 }
 
 func changeScrub(inv *command.Invocation, done string, change func(*admin.Conn) error) error {

@@ -14,26 +14,23 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // A flag that restricts access usually restricts nothing when it is absent, so --users "$TEAM" with an unset
 // variable would admit everybody. Every flag that takes text therefore refuses an empty value, unless
-// emptyAllowed lists it.
+// emptyAllowed lists it, or its row is field.Clearable.
 
 // EmptyAllowed lists, by command, the flags for which an empty value means "none" or "the default". Never add a
 // flag that limits who may connect or what a client may do.
 var EmptyAllowed = map[string]string{
-	"address add":           "home interface pool",
-	"address set":           "pool",
 	"alert add mail":        "from helo",
 	"alert edit":            "from helo user",
 	"alert set":             "name",
 	"ctdb":                  "debug node separator",
 	"dev up":                "console mount volume",
 	"disk set":              "labels",
-	"dns add":               "at pool",
-	"dns set":               "at pool",
 	"dns test":              "resolver",
 	"events":                "key kind since",
 	"export add":            "mount",
@@ -47,19 +44,12 @@ var EmptyAllowed = map[string]string{
 	"monitoring print":      "label target",
 	"metadata set":          "directory",
 	"mount":                 "log options pprof",
-	"pool create":           "domain labels repair-bandwidth",
-	"pool set":              "domain labels repair-bandwidth",
+	"pool create":           "domain repair-bandwidth",
+	"pool set":              "domain repair-bandwidth",
 	"serve":                 "advertise disk masters pprof rack",
-	"share add":             "comment",
 	"share import":          "map",
-	"share set":             "comment",
 	"smb enable":            "name workgroup",
 	"snapshot schedule add": "time-zone",
-	"target create":         "redirect",
-	"target lun add":        "product serial vendor",
-	"target lun set":        "product serial vendor",
-	"target set":            "redirect",
-	"tier set":              "labels",
 	"volume create":         "chunk-size pool snapdir stripe-unit",
 	"volume set":            "chunk-size rename snapdir stripe-unit",
 	"why":                   "if-lost",
@@ -80,12 +70,18 @@ var (
 	errLineBreak  = errors.New("the value contains a line break (was the script saved on Windows?)")
 )
 
+// MayBeEmpty reports whether a flag of a command, such as "pool set", accepts an empty value.
+func MayBeEmpty(command string, f *pflag.Flag) bool {
+	row := RowOf(f)
+	return row != nil && row.Has(field.Clearable) || slices.Contains(strings.Fields(EmptyAllowed[command]), f.Name)
+}
+
 // CheckFlagValues makes the text flags of a command and its subcommands check each value as it is set. That
 // covers the command line, the mount helper and the console's forms.
 func CheckFlagValues(c *cobra.Command) {
 	_, name, _ := strings.Cut(c.CommandPath(), " ")
 	wrap := func(f *pflag.Flag) {
-		v := textValue{f.Value, slices.Contains(strings.Fields(EmptyAllowed[name]), f.Name), VolumePathFlags[name] == f.Name}
+		v := textValue{f.Value, MayBeEmpty(name, f), VolumePathFlags[name] == f.Name}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			f.Value = listValue{v, list}
 			f.DefValue = strings.Trim(f.DefValue, "[]") // pflag hides the default "[]" only for its own types

@@ -73,19 +73,6 @@ func GivesFlag(c *cobra.Command, except ...string) (given bool) {
 	return given
 }
 
-// HideDefaults removes the defaults from the help of flags that a set command shares with an add command.
-func HideDefaults(c *cobra.Command) {
-	c.Flags().VisitAll(func(f *pflag.Flag) {
-		f.Usage, _, _ = strings.Cut(f.Usage, " (default")
-		switch f.Value.Type() {
-		case "string":
-			f.DefValue = ""
-		case "uint32":
-			f.DefValue = "0"
-		}
-	})
-}
-
 // AsFields converts settings to text. A list gets one item on each line.
 func AsFields(settings map[string]any) SettingValues {
 	out := SettingValues{}

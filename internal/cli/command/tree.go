@@ -41,12 +41,3 @@ func NewGroup(use, short, long, example string, verbs ...*cobra.Command) *cobra.
 	c.AddCommand(verbs...)
 	return c
 }
-
-// CreateDefault returns the note on a flag's default for a "create" command. It returns nothing for
-// a "set" command that shares the flag, because there an omitted flag leaves the setting unchanged.
-func CreateDefault(c *cobra.Command, value string) string {
-	if c.Name() != "create" {
-		return ""
-	}
-	return " (default: " + value + ")"
-}

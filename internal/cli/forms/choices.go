@@ -55,15 +55,14 @@ var sourcesByName = map[string]choiceSource{
 	"NODE|KIND|all": alertChoices(alertcmd.Silenceable), "NAME|ID": completed(keycmd.CompleteKeys),
 
 	"pool": poolChoices, "volume": volumeChoices, "labels": labelChoices, "replicas": replicaChoices, "write-min": replicaChoices,
-	"squash": fixedChoices(string(admin.SquashRoot), string(admin.SquashAll), string(admin.SquashNone)),
 }
 
 // sourcesByCommand overrides sourcesByName. A key is a command or its first words, and a field. A nil
 // source means that the field takes a new or arbitrary value.
 var sourcesByCommand = map[string]choiceSource{
-	"address pool": orOther(addressPoolChoices), "address home": gatewayChoices, "address failback": fixedChoices("auto", "never"),
+	"address pool": orOther(addressPoolChoices), "address home": gatewayChoices,
 
-	"dns at": addressChoices, "dns pool": addressPoolChoices, "dns policy": fixedChoices("connections", "round-robin"),
+	"dns at": addressChoices, "dns pool": addressPoolChoices,
 	"dns remove NAME": completed(gatewaycmd.CompleteZones), "dns set NAME": completed(gatewaycmd.CompleteZones),
 
 	"alert add mail ADDRESS": nil, "alert tls": fixedChoices(alert.MailTLS...), "alert format": fixedChoices(alert.Formats...),
@@ -72,7 +71,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"backup BACKUP": orOther(backupChoices), "backup JOB": completed(backupcmd.CompleteBackupJobs), "backup node": nodeChoices,
 	"backup VOLUME:|IMAGE": either(fixedChoices(job.SiteSource), either(pathChoices, imageChoices)), "backup source": orOther(imageChoices),
 
-	"bucket proxy ADDRESS": nil, "bucket NAME": bucketChoices, "bucket create NAME": nil, "bucket set versioning": fixedChoices("enabled", "suspended"),
+	"bucket proxy ADDRESS": nil, "bucket NAME": bucketChoices, "bucket create NAME": nil,
 
 	"console logout NAME": orOther(consoleUserChoices), "console user NAME": consoleUserChoices, "console user add NAME": nil,
 	"console user role": fixedChoices(consolecmd.Roles...),
@@ -81,24 +80,20 @@ var sourcesByCommand = map[string]choiceSource{
 
 	"export remove PATH": completed(nfscmd.CompleteExports), "export principal add PRINCIPAL": nil,
 	"export set PATH": completed(nfscmd.CompleteExports),
-	"export xprtsec":  fixedChoices(admin.XprtsecNone, admin.XprtsecTLS, admin.XprtsecMTLS),
-	// The order of the flavors matters, so they can also be typed.
-	"export sec": orOther(fixedChoices(admin.SecSys, admin.SecKrb5, admin.SecKrb5i, admin.SecKrb5p)),
 
 	"fs rm VOLUME:/PATH": nil,
 
-	"image create IMAGE": nil, "image block-size": blockSizeChoices,
+	"image create IMAGE": nil, "image block-size": fixedChoices("512", "4096"),
 
 	"key images": poolChoices, "key bucket": orOther(bucketChoices), "key create-in": pathChoices, "key clear": fixedChoices(keycmd.KeyClearNames...),
 
 	"node add NAME": orOther(nodeChoices), "node remove role": fixedChoices("master", "chunkserver", "gateway"),
 
-	"pool create POOL": nil, "pool domain": fixedChoices("disk", "node", "rack"), "volume create VOLUME": nil,
-	"volume snapdir": fixedChoices(volumecmd.SnapdirValues...),
+	"pool create POOL": nil, "volume create VOLUME": nil,
 
 	"quota PATH": either(completed(volumecmd.CompleteQuotas), pathChoices),
 
-	"share mode": fixedChoices("shared-locks", "durable-handles"), "share add NAME": nil, "share NAME": smbChoices(smbcmd.ShareNames), "smb user remove NAME": smbChoices(smbcmd.UserNames),
+	"share add NAME": nil, "share NAME": smbChoices(smbcmd.ShareNames), "smb user remove NAME": smbChoices(smbcmd.UserNames),
 	"smb user set NAME":        smbChoices(smbcmd.UserNames),
 	"smb privilege grant NAME": orOther(smbChoices(smbcmd.UserNames)), "smb privilege revoke NAME": smbChoices(smbcmd.GrantNames),
 	"smb privilege PRIVILEGE": fixedChoices(admin.SMBPrivileges()...),
@@ -107,9 +102,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"snapshot schedule NAME": completed(snapshotcmd.CompleteSchedules), "snapshot schedule add NAME": nil,
 
 	"target account NAME": accountChoices, "target account add NAME": nil, "target create lun": mediumChoices,
-	"target session close SESSION": sessionChoices, "target lun block-size": blockSizeChoices,
-
-	"tier code": orOther(fixedChoices(admin.TierCodes()...)),
+	"target session close SESSION": sessionChoices,
 
 	"trash VOLUME:/PATH": nil, "trash volume": nil, "trash set images": poolChoices,
 
@@ -192,7 +185,6 @@ var (
 	mediumChoices      = orOther(either(imageChoices, snapshotChoices))
 	addressChoices     = completed(gatewaycmd.CompleteAddresses)
 	addressPoolChoices = completed(gatewaycmd.CompleteAddressPools)
-	blockSizeChoices   = fixedChoices("512", "4096")
 	bucketChoices      = completed(s3cmd.CompleteBuckets)
 	consoleUserChoices = completed(consolecmd.CompleteUsers)
 )

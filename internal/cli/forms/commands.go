@@ -1,6 +1,11 @@
 package forms
 
 import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/statuscmd"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
@@ -29,7 +34,7 @@ func takes(consequence string) grant { return grant{access.Admin, console.Destro
 // offer is how the console has a command.
 type offer struct {
 	grant
-	flags  string                    // all that its form has
+	flags  string                    // all that its form has; "..." stands for those from the tables of package schema
 	needed string                    // a flag that only its form requires
 	fixed  map[string]string         // flags that it is always given
 	args   string                    // in place of those of its usage
@@ -40,6 +45,15 @@ type offer struct {
 
 }
 
+// formFlags returns the flags that the form of the command c has.
+func (o offer) formFlags(c *cobra.Command) []string {
+	var settings []string
+	for _, row := range command.Rows(c) {
+		settings = append(settings, row.Flag)
+	}
+	return strings.Fields(strings.Replace(o.flags, "...", strings.Join(settings, " "), 1))
+}
+
 // confirmingFlags are no fields of a form. The console adds them when the user has answered a command's question.
 var confirmingFlags = []string{"force", "yes", "shrink", "bucket-settings"}
 
@@ -47,13 +61,7 @@ const bearerToken = "bearer token, if the server requires one"
 
 const (
 	backupFlagNames = "public-key every at time-zone keep keep-daily keep-weekly keep-monthly exclude full-every verify-every verify-parts grace bandwidth node endpoint region virtual-hosted access-key ca-file"
-	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
 	keyFlagNames    = "volume images all-volumes provision read-only squash from admin encrypt owner expires s3 bucket configure data-only inherit uid gid create-in bypass-governance access-key"
-	exportFlagNames = "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"
-	shareFlagNames  = "comment users team to squash encrypt read-only guest hidden mode smb-only time-machine time-machine-size option skip-user-check"
-	layoutFlagNames = "chunk-size stripe-unit stripe-width"
-	targetFlagNames = "offline redirect sessions spread"
-	lunFlagNames    = "read-only write-through offline removable allow block-size iops bandwidth burst initiator-iops initiator-bandwidth initiator-burst vendor product serial param"
 )
 
 // offers has the commands and flags that the console runs, in a node's process and with its rights.
@@ -63,12 +71,12 @@ const (
 // "backup add" names a directory in backupcmd.ConsoleStores.
 // What is left out is in TestConsoleHasEveryCommandOrSaysWhyNot.
 var offers = map[string]offer{
-	"address add":    {grant: changes, flags: "interface home pool failback routed"},
+	"address add":    {grant: changes, flags: "..."},
 	"address import": {grant: changes},
 	"address list":   {grant: shows},
 	"address move":   {grant: operates, flags: "auto"},
 	"address remove": {grant: takes("disconnects the clients of the address")},
-	"address set":    {grant: changes, flags: "pool failback"},
+	"address set":    {grant: changes, flags: "..."},
 
 	"alert add heartbeat": {grant: changes, flags: "name every ca-file", secret: bearerToken},
 	"alert add mail":      {grant: changes, flags: "smtp tls from helo name critical moves user ca-file", secret: "password"},
@@ -95,11 +103,11 @@ var offers = map[string]offer{
 	"backup status":    {grant: shows, flags: "uncovered"},
 	"backup unprotect": {grant: destroys},
 
-	"bucket create": {grant: changes, flags: "versioning object-lock retention public-read acls block-public-access location"},
+	"bucket create": {grant: changes, flags: "..."},
 	"bucket info":   {grant: shows},
 	"bucket list":   {grant: shows},
 	"bucket remove": {grant: takes("ends all S3 access to the bucket, and deletes its rules")},
-	"bucket set":    {grant: changes, flags: "versioning object-lock retention public-read acls block-public-access location policy-file remove-policy"},
+	"bucket set":    {grant: changes, flags: "... policy-file remove-policy"},
 
 	"bucket proxy set":        {grant: changes},
 	"bucket proxy status":     {grant: shows},
@@ -128,9 +136,9 @@ var offers = map[string]offer{
 	"disk set":     {grant: changes, flags: "labels"},
 	"disk undrain": {grant: operates},
 
-	"dns add":    {grant: changes, flags: "at pool policy ttl"},
+	"dns add":    {grant: changes, flags: "..."},
 	"dns list":   {grant: shows},
-	"dns set":    {grant: changes, flags: "at pool policy ttl"},
+	"dns set":    {grant: changes, flags: "..."},
 	"dns remove": {grant: takes("stops the answers for the name")},
 
 	"encryption recovery-key": {grant: changes},
@@ -139,8 +147,8 @@ var offers = map[string]offer{
 
 	"events": {grant: shows, flags: "since kind key user after"},
 
-	"export add":              {grant: changes, flags: exportFlagNames},
-	"export set":              {grant: changes, flags: exportFlagNames},
+	"export add":              {grant: changes, flags: "to ..."},
+	"export set":              {grant: changes, flags: "to ..."},
 	"export clients":          {grant: shows},
 	"export evict":            {grant: destroys},
 	"export import":           {grant: changes, flags: "map resolve allow-nested manage-gids"},
@@ -173,7 +181,7 @@ var offers = map[string]offer{
 	"image delete":            {grant: asks},
 	"image flatten":           {grant: changes},
 	"image info":              {grant: shows, noFile: true},
-	"image limit":             {grant: changes, flags: "iops bandwidth burst"},
+	"image limit":             {grant: changes, flags: "..."},
 	"image list":              {grant: shows},
 	"image own":               {grant: operates, noFile: true, flags: "auto"},
 	"image rename":            {grant: changes},
@@ -216,17 +224,17 @@ var offers = map[string]offer{
 	"pool directories": {grant: confides},
 	"pool unassign":    {grant: changes},
 
-	"pool create": {grant: changes, flags: poolFlagNames},
+	"pool create": {grant: changes, flags: "..."},
 	"pool delete": {grant: asks},
 	"pool info":   {grant: shows},
 	"pool list":   {grant: shows},
-	"pool set":    {grant: changes, flags: poolFlagNames},
+	"pool set":    {grant: changes, flags: "..."},
 
 	"quota get":    {grant: confides},
 	"quota list":   {grant: shows},
 	"quota remove": {grant: changes, flags: "user group"},
 	"quota report": {grant: confides},
-	"quota set":    {grant: changes, flags: "user group bytes inodes"},
+	"quota set":    {grant: changes, flags: "user group ..."},
 
 	"repair pause":  {grant: operates},
 	"repair resume": {grant: operates},
@@ -234,11 +242,11 @@ var offers = map[string]offer{
 
 	"scrub pause":  {grant: operates},
 	"scrub resume": {grant: operates},
-	"scrub set":    {grant: changes, flags: "every bandwidth"},
+	"scrub set":    {grant: changes, flags: "..."},
 	"scrub status": {grant: shows},
 
-	"share add":    {grant: changes, flags: shareFlagNames},
-	"share set":    {grant: changes, flags: shareFlagNames + " path clear"},
+	"share add":    {grant: changes, flags: "... skip-user-check"},
+	"share set":    {grant: changes, flags: "... skip-user-check path clear"},
 	"share import": {grant: changes, flags: "map"},
 	"share list":   {grant: shows},
 	"share remove": {grant: takes("disconnects the clients of the share")},
@@ -273,27 +281,27 @@ var offers = map[string]offer{
 	"target acl deny":       {grant: asks},
 	"target apply":          {grant: changes},
 	"target client-config":  {grant: shows},
-	"target create":         {grant: changes, flags: "lun allow id " + targetFlagNames},
+	"target create":         {grant: changes, flags: "lun ..."},
 	"target delete":         {grant: asks},
 	"target import":         {grant: changes},
 	"target info":           {grant: shows},
 	"target list":           {grant: shows},
-	"target lun add":        {grant: changes, flags: "lun " + lunFlagNames},
+	"target lun add":        {grant: changes, flags: "lun ... param"},
 	"target lun remove":     {grant: asks},
-	"target lun set":        {grant: changes, flags: lunFlagNames},
+	"target lun set":        {grant: changes, flags: "... param"},
 	"target portal add":     {grant: changes},
 	"target portal list":    {grant: shows},
 	"target portal remove":  {grant: takes("disconnects the initiators that use the portal")},
 	"target session close":  {grant: changes},
 	"target session list":   {grant: shows},
-	"target set":            {grant: changes, flags: targetFlagNames},
+	"target set":            {grant: changes, flags: "..."},
 
 	"target published list":   {grant: shows},
 	"target published remove": {grant: destroys},
 
 	"tier flush":  {grant: operates},
 	"tier off":    {grant: changes},
-	"tier set":    {grant: changes, flags: "code labels after compress"},
+	"tier set":    {grant: changes, flags: "..."},
 	"tier status": {grant: shows},
 
 	"trash empty":   {grant: asks, flags: "since until image volume id"},
@@ -313,11 +321,11 @@ var offers = map[string]offer{
 
 	"usage": {grant: confides, args: "[PATH]", flags: "by pool limit refresh"},
 
-	"volume create": {grant: changes, flags: "pool uid gid mode snapdir inherit " + layoutFlagNames},
+	"volume create": {grant: changes, flags: "... inherit"},
 	"volume delete": {grant: asks},
 	"volume info":   {grant: shows},
 	"volume list":   {grant: shows},
-	"volume set":    {grant: changes, flags: "rename pool snapdir inherit " + layoutFlagNames},
+	"volume set":    {grant: changes, flags: "rename inherit ..."},
 
 	"why": {grant: shows, noFile: true, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups", check: statuscmd.NeedWhyNoun},
 }

@@ -24,7 +24,7 @@ type editor struct {
 	replaces bool
 	hasKinds bool              // only the flags that current returns apply to the object
 	together []string          // flags that the command needs if one of them has changed
-	emptied  map[string]string // by flag, the FLAG=VALUE that an emptied field stands for
+	emptied  map[string]string // by flag, the FLAG=VALUE that an emptied field stands for, unless its row has a Zero
 	// adjust, if set, completes the flags that the command gets.
 	adjust func(call console.Call, flags map[string][]string)
 }
@@ -42,15 +42,16 @@ func (cc Commands) Current(ctx context.Context, call console.Call) map[string]st
 
 // editedFlags returns the flags that a call gives its command. Of a form with current values, these
 // are the fields that the user has changed.
-func editedFlags(call console.Call) (map[string][]string, error) {
+func editedFlags(call console.Call, c *cobra.Command) (map[string][]string, error) {
 	e := editors[call.Name]
 	if call.Was == nil || e.replaces {
 		return call.Flags, nil
 	}
 	flags := map[string][]string{}
 	maps.Copy(flags, call.Flags)
-	for name := range strings.FieldsSeq(offers[call.Name].flags) {
+	for _, name := range offers[call.Name].formFlags(c) {
 		was, shown := call.Was[name]
+		row := command.RowOf(c.Flag(name))
 		switch instead, value, _ := strings.Cut(e.emptied[name], "="); {
 		case !shown:
 		case sameLines(strings.Join(call.Flags[name], "\n"), was):
@@ -60,7 +61,9 @@ func editedFlags(call console.Call) (map[string][]string, error) {
 			return nil, cmderr.Usagef("fill in or empty all of these fields: %s", strings.Join(e.together, ", "))
 		case instead != "":
 			flags[instead] = slices.Compact(append(slices.Clone(flags[instead]), value))
-		case slices.Contains(strings.Fields(command.EmptyAllowed[call.Name]), name):
+		case row != nil && row.Zero != "":
+			flags[name] = []string{row.Zero}
+		case command.MayBeEmpty(call.Name, c.Flag(name)):
 			flags[name] = []string{""}
 		default:
 			return nil, cmderr.Usagef("the field %s cannot be empty: enter a value, such as the current %q", name, was)

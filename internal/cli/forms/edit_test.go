@@ -61,7 +61,7 @@ func TestEveryCommandThatChangesSettingsShowsTheCurrentOnes(t *testing.T) {
 		}
 	}
 	for name, e := range editors {
-		flags := strings.Fields(offers[name].flags)
+		flags := offers[name].formFlags(find(t, name))
 		for _, flag := range slices.Concat(e.together, strings.Fields(e.selects), slices.Collect(maps.Keys(e.emptied))) {
 			if !slices.Contains(flags, flag) {
 				t.Errorf("%q has no flag --%s", name, flag)

@@ -82,7 +82,7 @@ func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {
 			t.Errorf("%q is more than its RunE", name)
 		}
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-			has := slices.Contains(strings.Fields(o.flags), f.Name) || o.fixed[f.Name] != "" || slices.Contains(confirmingFlags, f.Name)
+			has := slices.Contains(o.formFlags(c), f.Name) || o.fixed[f.Name] != "" || slices.Contains(confirmingFlags, f.Name)
 			if ok && has == (slices.Contains(out, "--"+f.Name) || slices.Contains(out, name+" --"+f.Name)) {
 				t.Errorf("%q: --%s belongs into one of offers and notOffered", name, f.Name)
 			}

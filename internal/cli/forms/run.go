@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -48,7 +49,7 @@ func describeOffers(newRoot func(*command.Invocation) *cobra.Command) map[string
 		for word := range strings.FieldsSeq(cmp.Or(o.args, usage)) {
 			d.Args = append(d.Args, argField(word))
 		}
-		for flag := range strings.FieldsSeq(o.flags) {
+		for _, flag := range o.formFlags(c) {
 			f := flagField(c, c.Flag(flag))
 			f.Required = f.Required || flag == o.needed
 			f.Selects = slices.Contains(strings.Fields(editors[name].selects), flag)
@@ -100,6 +101,9 @@ func flagField(c *cobra.Command, flag *pflag.Flag) console.Field {
 	f := console.Field{Name: flag.Name, Required: strings.Contains(c.Use, " --"+flag.Name+" "), File: strings.HasSuffix(flag.Name, "-file")}
 	_, f.Help = pflag.UnquoteUsage(flag)
 	_, f.List = flag.Value.(pflag.SliceValue)
+	if row := command.RowOf(flag); row != nil {
+		f.Choices, f.Suggests = row.Choices, row.Has(field.Open)
+	}
 	switch set := c.Name() == "set" || c.Name() == "edit"; { // which leaves as it is what it is not told
 	case flag.Value.Type() == "bool" && (set || flag.DefValue == "true"):
 		f.Choices = []string{"true", "false"}
@@ -123,12 +127,12 @@ func (cc Commands) prepare(call console.Call, out *console.Output) (*command.Inv
 	if err != nil {
 		return nil, nil, err
 	}
-	flags, err := editedFlags(call)
+	flags, err := editedFlags(call, c)
 	if err != nil {
 		return nil, nil, err
 	}
 	for name, values := range flags {
-		if !slices.Contains(strings.Fields(o.flags), name) && !slices.Contains(confirmingFlags, name) {
+		if !slices.Contains(o.formFlags(c), name) && !slices.Contains(confirmingFlags, name) {
 			return nil, nil, cmderr.Usagef("the flag --%s is not available in the console", name)
 		}
 		for _, v := range values {

@@ -17,7 +17,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/imagecmd"
 	"github.com/ashlarfs/ashlar/internal/cli/iscsicmd"
 	"github.com/ashlarfs/ashlar/internal/cli/keycmd"
-	"github.com/ashlarfs/ashlar/internal/cli/s3cmd"
 	"github.com/ashlarfs/ashlar/internal/cli/smbcmd"
 	"github.com/ashlarfs/ashlar/internal/cli/snapshotcmd"
 	"github.com/ashlarfs/ashlar/internal/cli/trashcmd"
@@ -26,6 +25,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/report"
 )
 
@@ -38,19 +38,17 @@ var editors = map[string]editor{
 		current: viaAdmin(backupValues), names: 1, together: []string{"verify-every", "verify-parts"}, adjust: addAccessKey,
 		emptied: map[string]string{"exclude": "exclude=none", "node": "node=any", "bandwidth": "bandwidth=0"},
 	},
-	"bucket proxy set":     {current: viaAdmin(proxyValues), replaces: true},
-	"bucket retention set": {current: viaAdmin(maxRetentionValues), replaces: true},
-	"bucket set": {current: viaAdmin(bucketValues), names: 1, emptied: map[string]string{
-		"retention": "retention=none", "location": "location=none", s3cmd.BlockFlag: s3cmd.BlockFlag + "=none",
-	}},
+	"bucket proxy set":        {current: viaAdmin(proxyValues), replaces: true},
+	"bucket retention set":    {current: viaAdmin(maxRetentionValues), replaces: true},
+	"bucket set":              {current: viaAdmin(bucketValues), names: 1},
 	"console user set":        {current: viaAdmin(consoleUserValues), names: 1},
 	"disk set":                {current: diskValues, names: 1},
 	"dns set":                 {current: viaAdmin(zoneValues), names: 1},
 	"encryption recovery-key": {current: viaAdmin(encryptionAtRestValues), replaces: true},
 	"encryption require":      {current: viaAdmin(encryptionAtRestValues), replaces: true},
 	"export principal set":    {current: viaAdmin(principalValues), names: 1, replaces: true},
-	"export set":              {current: viaAdmin(exportValues), names: 1, selects: "to", emptied: map[string]string{"xprtsec": "xprtsec=none:tls:mtls"}},
-	"image limit":             {current: imageValues(imageLimitValues), names: 1, emptied: map[string]string{"iops": "iops=0", "bandwidth": "bandwidth=0", "burst": "burst=0"}},
+	"export set":              {current: viaAdmin(exportValues), names: 1, selects: "to"},
+	"image limit":             {current: imageValues(func(i *client.ImageInfo) command.SettingValues { return schema.IOLimits.Texts(&i.Limits) }), names: 1},
 	"image resize":            {current: imageValues(imageSizeValues), names: 1, replaces: true},
 	"key set": {
 		current: viaAdmin(keyValues), names: 1, together: []string{"uid", "gid"},
@@ -58,23 +56,20 @@ var editors = map[string]editor{
 	},
 	"metadata set": {current: metadataValues},
 	"pool set":     {current: poolValues, names: 1},
-	"quota set":    {current: quotaValues, names: 1, selects: "user group", emptied: map[string]string{"bytes": "bytes=none", "inodes": "inodes=none"}},
+	"quota set":    {current: quotaValues, names: 1, selects: "user group"},
 	"scrub set":    {current: scrubValues},
 	"share set": {
 		current: viaAdmin(shareValues), names: 1, adjust: clearRemovedOptions,
-		emptied: map[string]string{"users": "clear=users", "to": "to=ALL", "time-machine-size": "clear=" + admin.TimeMachineSizeOption, "option": "option="},
+		emptied: map[string]string{"users": "clear=users", "time-machine-size": "clear=" + admin.TimeMachineSizeOption, "option": "option="},
 	},
 	"smb enable":            {current: viaAdmin(smbServerValues), replaces: true},
 	"snapshot schedule add": {current: viaAdmin(scheduleValues), names: 1, replaces: true},
-	"target lun set": {current: lunValues, names: 2, emptied: map[string]string{
-		"allow": "allow=ALL", "iops": "iops=0", "bandwidth": "bandwidth=0", "burst": "burst=0",
-		"initiator-iops": "initiator-iops=0", "initiator-bandwidth": "initiator-bandwidth=0", "initiator-burst": "initiator-burst=0",
-	}},
-	"target set":    {current: targetValues, names: 1, emptied: map[string]string{"sessions": "sessions=0"}},
-	"tier set":      {current: tierValues, names: 1},
-	"trash set":     {current: trashValues, selects: "images"},
-	"trust encrypt": {current: viaAdmin(encryptionValues), replaces: true},
-	"volume set":    {current: volumeValues, names: 1},
+	"target lun set":        {current: lunValues, names: 2, emptied: map[string]string{"allow": "allow=ALL"}},
+	"target set":            {current: targetValues, names: 1},
+	"tier set":              {current: tierValues, names: 1},
+	"trash set":             {current: trashValues, selects: "images"},
+	"trust encrypt":         {current: viaAdmin(encryptionValues), replaces: true},
+	"volume set":            {current: volumeValues, names: 1},
 }
 
 // viaAdmin makes an editor's function of one that needs a connection.
@@ -88,6 +83,14 @@ func viaAdmin(read func(context.Context, *admin.Conn, console.Call) command.Sett
 	}
 }
 
+// merged adds other values to the first.
+func merged(values command.SettingValues, others ...command.SettingValues) command.SettingValues {
+	for _, o := range others {
+		maps.Copy(values, o)
+	}
+	return values
+}
+
 func texts[T any](list []T) (out []string) {
 	for _, item := range list {
 		out = append(out, fmt.Sprint(item))
@@ -95,20 +98,12 @@ func texts[T any](list []T) (out []string) {
 	return out
 }
 
-// countOr writes a number, and 0 as zero.
-func countOr[T uint32 | uint64](n T, zero string) string {
-	if n == 0 {
-		return zero
-	}
-	return fmt.Sprint(n)
-}
-
 func addressValues(ctx context.Context, a *admin.Conn, call console.Call) command.SettingValues {
 	all, _, _ := admin.ReadAddresses(ctx, a) // see viaAdmin, also for the errors below
 	want, _ := address.ParseAddr(call.Args[0])
 	for _, o := range all {
 		if o.Net.Addr() == want && len(call.Args) == 1 {
-			return command.SettingValues{"pool": o.Pool, "failback": map[bool]string{false: "auto", true: "never"}[o.NoFailback]}
+			return schema.Addresses.Texts(&o)
 		}
 	}
 	return nil
@@ -169,16 +164,7 @@ func bucketValues(ctx context.Context, a *admin.Conn, call console.Call) command
 	if err != nil {
 		return nil
 	}
-	retention := "none"
-	if r := b.Retention; r.Years > 0 {
-		retention = fmt.Sprintf("%s:%dy", r.Mode, r.Years)
-	} else if r.Days > 0 {
-		retention = fmt.Sprintf("%s:%dd", r.Mode, r.Days)
-	}
-	return command.AsFields(map[string]any{
-		"versioning": b.Versioning, "object-lock": b.ObjectLock, "retention": retention, "public-read": b.PublicRead,
-		"acls": b.ACLs, s3cmd.BlockFlag: s3cmd.BlockText(b.Block()), "location": b.Location,
-	})
+	return schema.Buckets.Texts(b)
 }
 
 func proxyValues(ctx context.Context, a *admin.Conn, _ console.Call) command.SettingValues {
@@ -210,7 +196,7 @@ func zoneValues(ctx context.Context, a *admin.Conn, call console.Call) command.S
 	if err != nil {
 		return nil
 	}
-	return command.AsFields(map[string]any{"at": texts(z.Servers), "pool": z.Pool, "policy": z.Policy, "ttl": z.TTL})
+	return schema.Zones.Texts(z)
 }
 
 func encryptionAtRestValues(ctx context.Context, a *admin.Conn, _ console.Call) command.SettingValues {
@@ -225,12 +211,7 @@ func exportValues(ctx context.Context, a *admin.Conn, call console.Call) command
 	all, _, _ := admin.ReadExports(ctx, a)
 	for _, e := range all {
 		if to := call.Flags["to"]; e.Source() == call.Args[0] && len(to) == 1 && e.RuleFor(to[0]) != nil {
-			r := e.RuleFor(to[0])
-			return command.AsFields(map[string]any{
-				"mount": e.Mount, "read-only": r.ReadOnly, "squash": r.Squash, "uid": r.UID, "gid": r.GID, "any-port": r.AnyPort,
-				"manage-gids": r.ManageGIDs, "ino32": r.Ino32, "sec": cmp.Or(r.Sec, admin.SecSys),
-				"xprtsec": strings.ReplaceAll(cmp.Or(r.Xprtsec, "none:tls:mtls"), ":", "\n"),
-			})
+			return merged(schema.Exports.Texts(&e), schema.ExportRules.Texts(e.RuleFor(to[0])))
 		}
 	}
 	return nil
@@ -248,11 +229,6 @@ func principalValues(ctx context.Context, a *admin.Conn, call console.Call) comm
 
 func imageSizeValues(i *client.ImageInfo) command.SettingValues {
 	return command.SettingValues{"SIZE": command.ExactSize(i.Size, "0")}
-}
-
-func imageLimitValues(i *client.ImageInfo) command.SettingValues {
-	l := i.Limits
-	return command.SettingValues{"iops": countOr(l.IOPS, ""), "bandwidth": command.ExactSize(l.Bandwidth, ""), "burst": command.ExactSpan(float64(l.BurstMS)/1000, "")}
 }
 
 func imageValues(of func(*client.ImageInfo) command.SettingValues) func(*choiceLookup) command.SettingValues {
@@ -299,10 +275,7 @@ func metadataValues(l *choiceLookup) command.SettingValues {
 func poolValues(l *choiceLookup) command.SettingValues {
 	for _, p := range l.Status.Pools {
 		if p.Name == l.Args[0] {
-			return command.AsFields(map[string]any{
-				"replicas": p.Replicas, "write-min": p.WriteMin, "domain": p.Domain, "labels": p.Labels,
-				"repair-after": command.ExactSpan(p.Repair.After, ""), "repair-bandwidth": command.ExactSize(p.Repair.Limit, ""),
-			})
+			return schema.Pools.Texts(new(schema.PoolOf(&p)))
 		}
 	}
 	return nil
@@ -313,7 +286,7 @@ func tierValues(l *choiceLookup) command.SettingValues {
 	if err != nil || t.State != admin.TierOn && t.State != admin.TierFlushing { // in other states, unchanged settings are worth saving
 		return nil
 	}
-	return command.AsFields(map[string]any{"code": t.Code, "labels": t.Labels, "after": command.ExactSpan(t.AfterSeconds, ""), "compress": t.Compress})
+	return schema.Tiers.Texts(new(schema.TierOf(t)))
 }
 
 func quotaValues(l *choiceLookup) command.SettingValues {
@@ -324,7 +297,7 @@ func quotaValues(l *choiceLookup) command.SettingValues {
 	all, _ := volumecmd.ReadQuotas(l.c.Context(), l.inv, []string{volume}) // without an answer the form has no values
 	for _, q := range all {
 		if string(q.Path) == l.Args[0] {
-			return command.SettingValues{"bytes": command.ExactSize(q.BytesLimit, ""), "inodes": countOr(q.InodesLimit, "")}
+			return schema.Quotas.Texts(&schema.Quota{Bytes: q.BytesLimit, Inodes: q.InodesLimit})
 		}
 	}
 	return nil
@@ -340,7 +313,7 @@ func ownerQuotaValues(l *choiceLookup, volume string) (values command.SettingVal
 		all, err := v.OwnerQuotas()
 		for _, q := range all {
 			if q.Owner == *owner {
-				values = command.SettingValues{"bytes": command.ExactSize(q.BytesLimit, "none"), "inodes": countOr(q.InodesLimit, "none")}
+				values = schema.Quotas.Texts(&schema.Quota{Bytes: q.BytesLimit, Inodes: q.InodesLimit})
 			}
 		}
 		return err
@@ -350,45 +323,21 @@ func ownerQuotaValues(l *choiceLookup, volume string) (values command.SettingVal
 
 func scrubValues(l *choiceLookup) command.SettingValues {
 	if s := l.Status.Scrub; s != nil {
-		return command.SettingValues{"every": command.ExactSpan(s.Every, "off"), "bandwidth": command.ExactSize(s.Bandwidth, "")}
+		return schema.Scrubs.Texts(&schema.Scrub{Every: schema.FromSeconds(s.Every), Bandwidth: s.Bandwidth})
 	}
 	return nil
 }
 
 func shareValues(ctx context.Context, a *admin.Conn, call console.Call) command.SettingValues {
 	all, _ := admin.ReadShares(ctx, a)
-	if i := slices.IndexFunc(all, func(s admin.Share) bool { return s.HasName(call.Args[0]) }); i >= 0 {
-		return shareFields(&all[i])
+	if s := smbcmd.FindShare(all, call.Args[0]); s != nil {
+		return shareFields(s)
 	}
 	return nil
 }
 
-// shareFields turns the smb.conf parameters that flags have set back into these flags.
 func shareFields(s *admin.Share) command.SettingValues {
-	options := map[string]string{}
-	maps.Copy(options, s.Options)
-	take := func(name string, applies bool) (value string) {
-		if applies {
-			value = options[name]
-			delete(options, name)
-		}
-		return value
-	}
-	confined := options["hosts deny"] == "ALL" && options["hosts allow"] != ""
-	take("hosts deny", confined)
-	fields := map[string]any{
-		"path": s.Source(), "comment": s.Comment, "users": s.Users, "read-only": s.ReadOnly, "guest": s.Guest, "hidden": s.Hidden, "mode": s.Mode,
-		"smb-only": s.SMBOnly, "team": s.Team,
-		"to": strings.Fields(take("hosts allow", confined)), "squash": smbcmd.TakeSquash(options),
-		"encrypt":      take("server smb encrypt", s.Options["server smb encrypt"] == "required") != "",
-		"time-machine": take(admin.TimeMachineOption, s.TimeMachine()) != "", "time-machine-size": take(admin.TimeMachineSizeOption, true),
-	}
-	var others []string
-	for _, name := range slices.Sorted(maps.Keys(options)) {
-		others = append(others, name+"="+options[name])
-	}
-	fields["option"] = others
-	return command.AsFields(fields)
+	return merged(command.SettingValues{"path": s.Source()}, schema.Shares.Texts(s), schema.ShareParameters.Texts(schema.ParametersOf(s)))
 }
 
 // clearRemovedOptions makes "share set" remove the parameters whose lines the user has deleted.
@@ -425,16 +374,7 @@ func lunValues(l *choiceLookup) command.SettingValues {
 	if err != nil || invalid != nil || t.LUN(n) == nil {
 		return nil
 	}
-	u := t.LUN(n)
-	values := command.AsFields(map[string]any{
-		"read-only": u.ReadOnly, "write-through": u.WriteThrough, "offline": u.Offline, "removable": u.Removable,
-		"allow": slices.Concat(u.ACL.Initiators, u.ACL.Addresses), "block-size": countOr(u.BlockSize, ""), "vendor": u.Vendor, "product": u.Product, "serial": u.Serial,
-	})
-	for prefix, limits := range map[string]admin.IOLimits{"": u.Limits, "initiator-": u.PerInitiator} {
-		values[prefix+"iops"], values[prefix+"bandwidth"] = countOr(limits.IOPS, ""), command.ExactSize(limits.Bandwidth, "")
-		values[prefix+"burst"] = command.ExactSpan(float64(limits.BurstMS)/1000, "")
-	}
-	return values
+	return schema.LUNs.Texts(t.LUN(n))
 }
 
 func targetValues(l *choiceLookup) command.SettingValues {
@@ -442,11 +382,7 @@ func targetValues(l *choiceLookup) command.SettingValues {
 	if err != nil {
 		return nil
 	}
-	values := command.AsFields(map[string]any{"offline": t.Offline, "spread": t.Spread, "sessions": countOr(t.SessionsMax, ""), "redirect": ""})
-	if t.Redirect != nil {
-		values["redirect"] = t.Redirect.Addr
-	}
-	return values
+	return schema.Targets.Texts(t)
 }
 
 func trashValues(l *choiceLookup) command.SettingValues {
@@ -471,8 +407,5 @@ func volumeValues(l *choiceLookup) command.SettingValues {
 	if i < 0 {
 		return nil
 	}
-	v := &l.Status.Volumes[i]
-	return command.AsFields(map[string]any{
-		"rename": v.Name, "pool": v.Pool, "snapdir": v.Snapdir, "chunk-size": command.ExactSize(uint64(v.ChunkSize), ""), "stripe-unit": command.ExactSize(uint64(v.StripeUnit), ""), "stripe-width": v.StripeWidth,
-	})
+	return merged(command.SettingValues{"rename": l.Args[0]}, schema.Volumes.Texts(new(schema.VolumeOf(&l.Status.Volumes[i]))))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/iscsicmd"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
@@ -56,7 +57,7 @@ func (t *task) planDisk(ctx context.Context) error {
 	}
 	// The cluster's ID keeps the name unique for a host that uses several clusters.
 	want := admin.Target{Name: fmt.Sprintf("iqn.2026-01.org.ashlar.%.8s:%s", t.Status.Cluster, name)}
-	if err := iscsicmd.AllowInitiators(&want.ACL, t.list("host")); err != nil || want.ACL.Empty() {
+	if err := schema.Allow(&want.ACL, t.list("host")); err != nil || want.ACL.Empty() {
 		return wrongf("host", "Enter an IP address such as 10.0.0.50, or an initiator name that begins with iqn. Host names do not work.")
 	}
 	image := t.Answers["pool"] + "/" + name

@@ -17,6 +17,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -67,8 +69,7 @@ reasons.
 }
 
 func newAddressAddCmd(inv *command.Invocation) *cobra.Command {
-	var a admin.Address
-	var o sharing
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "add ADDRESS/LENGTH", Short: "add a floating address",
 		Long: `Adds an IPv4 or IPv6 floating address, and waits up to 15 seconds until a
@@ -98,23 +99,18 @@ not check whether another machine is using it.
   ashlar address add 2001:db8::100/64 --interface eth0 --home n2`,
 		Args: command.Args(1, 1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
+			a := schema.Addresses.New(given)
 			if a.Net, err = address.Parse(args[0]); err != nil {
 				return exit.Error{Code: exit.Usage, Err: err}
 			}
-			if !address.InterfaceRE.MatchString(a.Interface) {
-				return cmderr.Usagef("invalid --interface %q: give the name of the gateways' network interface, as `ip link` shows it", a.Interface)
+			if a.Interface == "" {
+				return cmderr.Usagef("--interface is required: give the name of the gateways' network interface, as `ip link` shows it")
 			}
-			if err := o.check(); err != nil {
-				return err
-			}
-			o.apply(c, &a)
-			return inv.Admin(func(s *admin.Conn) error { return runAddressAdd(c.Context(), inv, s, a) })
+			return inv.Admin(func(s *admin.Conn) error { return runAddressAdd(c.Context(), inv, s, *a) })
 		},
 	}
-	c.Flags().StringVar(&a.Interface, "interface", "", "network interface on which the gateways configure the address (required)")
-	c.Flags().StringVar(&a.Home, "home", "", "preferred gateway for the address")
-	c.Flags().BoolVar(&a.Routed, "routed", false, "a cloud provider or router directs traffic to the address, instead of ARP")
-	o.flags(inv, c)
+	inv.AddCreateFlags(c, given, schema.Addresses.Fields)
+	inv.CompleteFlag(c, "pool", CompleteAddressPools(inv))
 	inv.CompleteFlag(c, "home", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return gatewayNames(c.Context(), inv), cobra.ShellCompDirectiveNoFileComp
 	})
@@ -223,7 +219,7 @@ remove the name server address of "ashlar dns".
 		Example: "  ashlar address remove 192.0.2.100\n  ashlar address remove 192.0.2.100 2001:db8::100",
 		Args:    command.Args(1, -1), ValidArgsFunction: CompleteAddresses(inv),
 		RunE: func(c *cobra.Command, a []string) error {
-			all, err := parseAddrs(a)
+			all, err := schema.ParseAddrs(a)
 			if err != nil {
 				return err
 			}
@@ -238,20 +234,6 @@ remove the name server address of "ashlar dns".
 			})
 		},
 	}
-}
-
-// parseAddrs reads arguments that are addresses, each once.
-func parseAddrs(words []string) (out []netip.Addr, err error) {
-	for _, s := range words {
-		addr, err := address.ParseAddr(s)
-		if err != nil {
-			return nil, exit.Error{Code: exit.Usage, Err: err}
-		}
-		if !slices.Contains(out, addr) {
-			out = append(out, addr)
-		}
-	}
-	return out, nil
 }
 
 func removeAddress(ctx context.Context, s *client.Client, addr netip.Addr) error {

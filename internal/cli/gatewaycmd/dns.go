@@ -18,6 +18,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/dns"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -55,7 +57,7 @@ gateways' addresses in turn.
 }
 
 func newDNSSetCmd(inv *command.Invocation) *cobra.Command {
-	c := withZone(inv, true, &cobra.Command{
+	return withZone(inv, true, &cobra.Command{
 		Use: "set NAME", Short: "change the settings of a DNS name",
 		Long: `Changes the given settings of a DNS name, and keeps all others. "ashlar dns add
 --help" explains the settings.
@@ -64,68 +66,44 @@ func newDNSSetCmd(inv *command.Invocation) *cobra.Command {
 		Example: `  ashlar dns set nas.example.com --ttl 1m
   ashlar dns set lab.example.com --at 192.0.2.54`,
 	})
-	command.HideDefaults(c)
-	return c
 }
 
 // withZone completes a command that stores a new zone, or with change an existing zone.
 func withZone(inv *command.Invocation, change bool, c *cobra.Command) *cobra.Command {
-	var z admin.Zone
-	var at []string
-	policies := []string{string(admin.ZoneConnections), string(admin.ZoneRoundRobin)}
+	given := field.Changes{}
 	c.Args, c.ValidArgsFunction = command.Args(1, 1), CompleteZones(inv)
-	c.RunE = func(c *cobra.Command, a []string) (err error) {
-		if z.Name, err = dns.ParseName(a[0]); err != nil {
+	c.RunE = func(c *cobra.Command, a []string) error {
+		name, err := dns.ParseName(a[0])
+		if err != nil {
 			return exit.Error{Code: exit.Usage, Err: err}
 		}
-		if z.Servers, err = parseAddrs(at); err != nil {
-			return err
-		}
-		switch {
-		case !slices.Contains(policies, string(z.Policy)):
-			return cmderr.Usagef("invalid --policy %q: must be %s", z.Policy, strings.Join(policies, " or "))
-		case z.TTL > admin.ZoneTTLMax:
-			return cmderr.Usagef("invalid --ttl %d: must be at most %d seconds", z.TTL, admin.ZoneTTLMax)
-		case len(z.Servers) > admin.ZoneServersMax:
-			return cmderr.Usagef("too many addresses in --at: the limit is %d", admin.ZoneServersMax)
-		}
-		return inv.Admin(func(s *admin.Conn) error { return putZone(c.Context(), inv, s, z, change, c.Flags().Changed) })
+		return inv.Admin(func(s *admin.Conn) error { return putZone(c.Context(), inv, s, name, given, change) })
 	}
-	f := c.Flags()
-	f.StringSliceVar(&at, "at", nil, "floating address on which to answer queries; may be repeated (default: the first active address of the pool)")
-	f.StringVar(&z.Pool, "pool", "", "answer only with floating addresses of this address pool (default: all addresses)")
-	f.StringVar((*string)(&z.Policy), "policy", policies[0], "how to choose the address for a client: "+strings.Join(policies, " or "))
-	f.Uint32Var(&z.TTL, "ttl", 0, "time for which resolvers may cache an answer, in seconds or with a unit such as 1m")
+	if change {
+		inv.AddSetFlags(c, given, schema.Zones.Fields)
+	} else {
+		inv.AddCreateFlags(c, given, schema.Zones.Fields)
+	}
 	inv.CompleteFlag(c, "at", CompleteAddresses(inv))
 	inv.CompleteFlag(c, "pool", CompleteAddressPools(inv))
-	inv.CompleteFlag(c, "policy", cobra.FixedCompletions(policies, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-func putZone(ctx context.Context, inv *command.Invocation, s *admin.Conn, z admin.Zone, change bool, given func(flag string) bool) error {
-	if was, err := FindZone(ctx, s, z.Name); err == nil {
-		if !given("at") {
-			z.Servers = was.Servers
-		}
-		if !given("pool") {
-			z.Pool = was.Pool
-		}
-		if !given("policy") {
-			z.Policy = was.Policy
-		}
-		if !given("ttl") {
-			z.TTL = was.TTL
-		}
-		if !change && (!slices.Equal(z.Servers, was.Servers) || z.Pool != was.Pool || z.Policy != was.Policy || z.TTL != was.TTL) {
-			return command.ExistsError("the DNS name "+z.Name, nil, "dns set "+z.Name)
+func putZone(ctx context.Context, inv *command.Invocation, s *admin.Conn, name string, given field.Changes, change bool) error {
+	z := schema.Zones.New(given)
+	z.Name = name
+	if was, err := FindZone(ctx, s, name); err == nil {
+		z = schema.Zones.Apply(new(*was), given)
+		if changes := command.ChangedSettings(schema.Zones.Texts(was), schema.Zones.Texts(z)); !change && len(changes) > 0 {
+			return command.ExistsError("the DNS name "+name, changes, "dns set "+name)
 		}
 	} else if change || !errors.Is(err, ashlar.NotExist) {
 		return err
 	}
-	if err := placeZone(ctx, s, &z); err != nil {
+	if err := placeZone(ctx, s, z); err != nil {
 		return err
 	}
-	if err := admin.PutZone(ctx, s, z); err != nil {
+	if err := admin.PutZone(ctx, s, *z); err != nil {
 		return err
 	}
 	if inv.JSON {

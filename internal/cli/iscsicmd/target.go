@@ -16,6 +16,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/report"
@@ -191,51 +193,9 @@ func CompleteTargets(inv *command.Invocation) cobra.CompletionFunc {
 	}
 }
 
-// targetOptions are the values of a target that create and set have.
-type targetOptions struct {
-	id       uint32
-	luns     []string
-	allow    []string
-	sessions uint32
-	offline  bool
-	spread   bool
-	redirect string
-}
-
-func (o *targetOptions) addFlags(c *cobra.Command) {
-	f := c.Flags()
-	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("maximum number of iSCSI sessions on all gateways together; each path is one session (0 leaves only the built-in limit of %d per gateway)", admin.TargetSessionsMax))
-	f.BoolVar(&o.offline, "offline", false, "reject logins and SCSI commands; --offline=false brings the target back online")
-	f.BoolVar(&o.spread, "spread", false, "redirect logins to balance iSCSI sessions across the gateways; do not use with multipath initiators")
-	f.StringVar(&o.redirect, "redirect", "", "redirect new logins to a portal outside this cluster, ADDR[:PORT]; none removes the redirection")
-}
-
-// apply sets what was given.
-func (o *targetOptions) apply(c *cobra.Command, t *admin.Target) error {
-	given := c.Flags().Changed
-	if given("sessions") {
-		t.SessionsMax = o.sessions
-	}
-	if given("offline") {
-		t.Offline = o.offline
-	}
-	if given("spread") {
-		t.Spread = o.spread
-	}
-	if !given("redirect") {
-		return nil
-	}
-	t.Redirect = nil
-	if o.redirect == "none" || o.redirect == "" {
-		return nil
-	}
-	addr, err := admin.ParsePortal(o.redirect)
-	t.Redirect = &admin.TargetRedirect{Addr: addr}
-	return err
-}
-
 func newTargetCreateCmd(inv *command.Invocation) *cobra.Command {
-	var o targetOptions
+	var luns []string
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "create NAME", Short: "create an iSCSI target",
 		Long: `Creates an iSCSI target. NAME is an iSCSI qualified name (IQN), such as
@@ -251,17 +211,13 @@ allow".
   ashlar target create iqn.2026-01.com.example:backup --lun default/disk1@monday --lun main:/old.img --allow ALL`,
 		Args: command.Args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			t := admin.Target{Name: a[0], ID: o.id}
-			if err := errors.Join(o.apply(c, &t), AllowInitiators(&t.ACL, o.allow)); err != nil {
-				return err
-			}
-			return runTargetCreate(c.Context(), inv, t, o.luns)
+			t := schema.Targets.New(given)
+			t.Name = a[0]
+			return runTargetCreate(c.Context(), inv, *t, luns)
 		},
 	}
-	o.addFlags(c)
-	c.Flags().Uint32Var(&o.id, "id", 0, "target number, which tgtadm calls tid (default: the lowest free number)")
-	c.Flags().StringArrayVar(&o.luns, "lun", nil, "add a LUN backed by an image ([POOL/]IMAGE[@SNAPSHOT]) or a file (VOLUME:/path), numbered from 1; may be repeated")
-	c.Flags().StringSliceVar(&o.allow, "allow", nil, "initiators that may log in: IP addresses, networks, initiator names or ALL (see \"ashlar target acl\")")
+	inv.AddCreateFlags(c, given, schema.Targets.Fields)
+	c.Flags().StringArrayVar(&luns, "lun", nil, "add a LUN backed by an image ([POOL/]IMAGE[@SNAPSHOT]) or a file (VOLUME:/path), numbered from 1; may be repeated")
 	return c
 }
 
@@ -370,7 +326,7 @@ func DescribeACL(a *admin.ACL) string {
 }
 
 func newTargetSetCmd(inv *command.Invocation) *cobra.Command {
-	var o targetOptions
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set TARGET", Short: "change the settings of a target",
 		Long: `Changes the settings of an iSCSI target. Settings that you do not give stay
@@ -382,13 +338,16 @@ session.
   ashlar target set 1 --sessions 2 --offline=false`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteTargets(inv),
 		RunE: func(c *cobra.Command, a []string) error {
-			if c.Flags().NFlag() == 0 {
-				return cmderr.Usagef("nothing to set; give --sessions, --offline, --spread or --redirect")
+			if len(given) == 0 {
+				return command.NothingToSet(c)
 			}
-			return changeTarget(c.Context(), inv, a[0], "changed target "+a[0], func(t *admin.Target) error { return o.apply(c, t) })
+			return changeTarget(c.Context(), inv, a[0], "changed target "+a[0], func(t *admin.Target) error {
+				schema.Targets.Apply(t, given)
+				return nil
+			})
 		},
 	}
-	o.addFlags(c)
+	inv.AddSetFlags(c, given, schema.Targets.Fields)
 	return c
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -32,7 +32,7 @@ another host, use the kind of rule that the target already has. The first rule
 of the other kind locks out initiators that do not match it, and needs --force.
 So does a range that contains an existing rule, such as ALL.
 See "ashlar target acl --help".`,
-			func(t *admin.Target, rules []string) error { return AllowInitiators(&t.ACL, rules) })),
+			func(t *admin.Target, rules []string) error { return schema.Allow(&t.ACL, rules) })),
 		newTargetACLChangeCmd(inv, "deny", "remove allow rules from a target",
 			`Removes allow rules from a target's ACL. It does not add a deny rule. Give each
 rule exactly as you added it. Initiators that the remaining rules do not allow
@@ -77,38 +77,12 @@ func newTargetACLChangeCmd(inv *command.Invocation, verb, short, long string, ch
 	}
 }
 
-// rule returns the list a rule belongs to, and its one form.
-func rule(a *admin.ACL, s string) (*[]string, string, error) {
-	for _, sort := range []string{"iqn.", "eui.", "naa."} {
-		if strings.HasPrefix(strings.ToLower(s), sort) {
-			name, err := admin.ParseInitiatorName(s)
-			return &a.Initiators, name, err
-		}
-	}
-	addr, err := admin.ParseAddressRule(s)
-	return &a.Addresses, addr, err
-}
-
-// AllowInitiators adds the rules that an ACL does not have yet.
-func AllowInitiators(a *admin.ACL, rules []string) error {
-	for _, s := range rules {
-		to, r, err := rule(a, s)
-		if err != nil {
-			return err
-		}
-		if !slices.Contains(*to, r) {
-			*to = append(*to, r)
-		}
-	}
-	return nil
-}
-
 // deny takes rules away. Without the last name or the last address the rules that
 // are left would let in more than before: that is refused.
 func deny(a *admin.ACL, rules []string) error {
 	names, addrs := len(a.Initiators) > 0, len(a.Addresses) > 0
 	for _, s := range rules {
-		from, r, err := rule(a, s)
+		from, r, err := schema.ACLRule(a, s)
 		if err != nil {
 			return err
 		}

@@ -20,6 +20,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -41,17 +43,9 @@ all files in it.`,
 		newExportClientsCmd(inv), newExportEvictCmd(inv), newExportPublishedCmd(inv), newKeytabCmd(inv), newPrincipalCmd(inv), newExportTLSCmd(inv))
 }
 
-type exportOptions struct {
-	to     []string
-	rule   admin.ExportRule
-	squash string
-	mount  string
-
-	sec, xprtsec []string
-}
-
 func newExportAddCmd(inv *command.Invocation) *cobra.Command {
-	var o exportOptions
+	var to []string
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "add PATH --to CLIENTS", Short: "export a directory, or add a rule to an export",
 		Long: `Exports a directory, including all its subdirectories, over NFS. PATH is
@@ -98,51 +92,24 @@ These clients must unmount the export before you turn the option on or off.
   ashlar export add main:/web --to 10.0.0.0/8 --xprtsec mtls
   ashlar export add /mnt/main/pub --to ALL --read-only --squash all --mount /pub`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteExports(inv),
-		RunE: func(c *cobra.Command, a []string) error { return runExportAdd(c.Context(), inv, &o, a[0]) },
+		RunE: func(c *cobra.Command, a []string) error { return runExportAdd(c.Context(), inv, given, to, a[0]) },
 	}
-	c.Flags().StringSliceVar(&o.to, "to", nil, "allowed clients: an IP address, a network or ALL; may be repeated")
-	o.addFlags(inv, c)
+	c.Flags().StringSliceVar(&to, "to", nil, "allowed clients: an IP address, a network or ALL; may be repeated")
+	inv.AddCreateFlags(c, given, schema.Exports.Fields, schema.ExportRules.Fields)
 	return c
 }
 
-// AddFlags adds the flags that "export add" and "export set" share.
-func (o *exportOptions) addFlags(inv *command.Invocation, c *cobra.Command) {
-	f := c.Flags()
-	f.BoolVar(&o.rule.ReadOnly, "read-only", false, "export the directory read-only")
-	f.StringVar(&o.squash, "squash", string(admin.SquashRoot), "users to map to --uid and --gid: root, all or none")
-	f.Uint32Var(&o.rule.UID, "uid", ashlar.Nobody, "user ID for squashed users, like anonuid")
-	f.Uint32Var(&o.rule.GID, "gid", ashlar.Nobody, "group ID for squashed users, like anongid")
-	f.BoolVar(&o.rule.AnyPort, "any-port", false, "accept unprivileged source ports, like insecure in exports(5); any user on a client can then claim any user ID")
-	f.BoolVar(&o.rule.ManageGIDs, "manage-gids", false, "look up each user's groups on the gateway, like manage-gids in nfs.conf(5)")
-	f.BoolVar(&o.rule.Ino32, "ino32", false, "show only inode numbers that fit into 32 bits; two files can then show the same number")
-	f.StringVar(&o.mount, "mount", "", "path that clients use to mount the export (default: unchanged, initially /VOLUME/PATH)")
-	f.StringSliceVar(&o.sec, "sec", nil, "allowed authentication flavors, from sys:krb5:krb5i:krb5p (default sys)")
-	f.StringSliceVar(&o.xprtsec, "xprtsec", nil, "allowed kinds of connection, from none:tls:mtls (default: all three)")
-	for flag, words := range map[string][]string{
-		"sec": {admin.SecSys, admin.SecKrb5, admin.SecKrb5i, admin.SecKrb5p}, "xprtsec": {admin.XprtsecNone, admin.XprtsecTLS, admin.XprtsecMTLS},
-	} {
-		inv.CompleteFlag(c, flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
-	}
-}
-
-func runExportAdd(ctx context.Context, inv *command.Invocation, o *exportOptions, arg string) error {
-	if len(o.to) == 0 {
+func runExportAdd(ctx context.Context, inv *command.Invocation, given field.Changes, to []string, arg string) error {
+	if len(to) == 0 {
 		return cmderr.Usagef("--to is required: give the allowed clients as an IP address, a network such as 10.0.0.0/24, or ALL")
 	}
-	if err := o.rule.SetSecurity(strings.Join(o.sec, ":"), strings.Join(o.xprtsec, ":")); err != nil {
-		return cmderr.Usagef("--%v", err)
-	}
-	text, err := inv.Locate(arg, command.DirectoryUsage)
+	r, err := command.LocateDirectory(inv, arg)
 	if err != nil {
 		return err
 	}
-	r, err := command.NeedVolumePath(text)
-	if err != nil {
-		return err
-	}
-	e := admin.Export{Volume: r.Volume, Path: r.Name, Mount: o.mount}
-	o.rule.Squash = admin.Squash(o.squash)
-	AddRules(&e, o.rule, o.to)
+	e, rule := schema.Exports.New(given), schema.ExportRules.New(given)
+	e.Volume, e.Path = r.Volume, r.Name
+	AddRules(e, *rule, to)
 	e.AnonymousRoot = true // the flags default to nobody, so zero is the user's choice
 	return withExports(ctx, inv, func(f *command.Files) error {
 		if err := command.CheckExportable(ctx, f, r); err != nil {
@@ -150,9 +117,9 @@ func runExportAdd(ctx context.Context, inv *command.Invocation, o *exportOptions
 		}
 		var added []string
 		err := admin.AddExports(ctx, command.CheckedStore(f.Client, ReadExports, func(was, now []admin.Export) error {
-			added = newClients(was, &e)
+			added = newClients(was, e)
 			return cmp.Or(checkRulesKept(was, now), inv.Confirm(weakening.Exports(was, now).WithoutGrants()))
-		}), e)
+		}), *e)
 		if err != nil {
 			return err
 		}
@@ -168,15 +135,15 @@ func runExportAdd(ctx context.Context, inv *command.Invocation, o *exportOptions
 		}
 		for _, now := range all {
 			if now.Volume == r.Volume && client.Clean(now.Path) == r.Name {
-				line, fixed := MountLine(ctx, f.Client.Admin(), &now, &o.rule)
-				inv.Sayf("%s is exported to %s; mount it with `%s`", now.Source(), strings.Join(o.to, ", "), line)
+				line, fixed := MountLine(ctx, f.Client.Admin(), &now, rule)
+				inv.Sayf("%s is exported to %s; mount it with `%s`", now.Source(), strings.Join(to, ", "), line)
 				if fixed {
 					inv.Sayf("this address does not fail over; for high availability, mount a floating address from `ashlar address add`")
 				}
 				warnOfNesting(inv, all, &now)
 			}
 		}
-		warnOfNoKeytab(ctx, inv, f, e)
+		warnOfNoKeytab(ctx, inv, f, *e)
 		inv.WarnOfNoGateway(ctx, f.Client, "NFS")
 		return nil
 	})
@@ -296,31 +263,33 @@ inside another export follows its directory through renames.
 
 func printExports(inv *command.Invocation, all []admin.Export) {
 	t := table.New("directory", "mounted as", "to", "access", "squash")
-	for i := range all {
-		for k := range all[i].Rules {
-			r, access := &all[i].Rules[k], "read and write"
-			if r.ReadOnly {
-				access = "read"
-			}
-			if r.AnyPort {
-				access += ", any port"
-			}
-			if r.ManageGIDs {
-				access += ", manage-gids"
-			}
-			if r.Ino32 {
-				access += ", ino32"
-			}
-			if r.Sec != "" {
-				access += ", sec=" + r.Sec
-			}
-			if r.Xprtsec != "" {
-				access += ", xprtsec=" + r.Xprtsec
-			}
-			t.Add(all[i].Source(), all[i].Mount, r.To, access, r.Squash)
+	for _, e := range all {
+		for _, r := range e.Rules {
+			t.Add(e.Source(), e.Mount, r.To, describeAccess(&r), r.Squash)
 		}
 	}
 	inv.PrintTable(t)
+}
+
+// describeAccess lists the settings of a rule that differ from their defaults, apart from those for squashing.
+func describeAccess(r *admin.ExportRule) string {
+	access := "read and write"
+	if r.ReadOnly {
+		access = "read"
+	}
+	texts, defaults := schema.ExportRules.Texts(r), schema.ExportRules.Texts(schema.ExportRules.New(nil))
+	for _, row := range schema.ExportRules.OfSet() {
+		switch text := texts[row.Flag]; {
+		case text == defaults[row.Flag], slices.Contains([]string{"read-only", "squash", "uid", "gid"}, row.Flag):
+		case row.Flag == "any-port":
+			access += ", any port"
+		case text == "true":
+			access += ", " + row.Flag
+		default:
+			access += ", " + row.Flag + "=" + strings.ReplaceAll(text, "\n", ":")
+		}
+	}
+	return access
 }
 
 func newExportRemoveCmd(inv *command.Invocation) *cobra.Command {

@@ -3,9 +3,7 @@ package nfscmd
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,12 +11,15 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newExportSetCmd(inv *command.Invocation) *cobra.Command {
-	var o exportOptions
+	var to []string
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set PATH", Short: "change some settings of an NFS export",
 		Long: `Changes the given settings of an export's rule, and keeps all others. If the
@@ -33,20 +34,16 @@ To change which clients have access, use "ashlar export add" and
 		Example: `  ashlar export set main:/projects --manage-gids
   ashlar export set main:/projects --to 10.0.0.9 --read-only=false --force`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteExports(inv),
-		RunE: func(c *cobra.Command, a []string) error { return runExportSet(inv, c, &o, a[0]) },
+		RunE: func(c *cobra.Command, a []string) error { return runExportSet(inv, c, given, to, a[0]) },
 	}
-	c.Flags().StringSliceVar(&o.to, "to", nil, "change the existing rule for these clients; may be repeated")
-	o.addFlags(inv, c)
-	command.HideDefaults(c)
+	c.Flags().StringSliceVar(&to, "to", nil, "change the existing rule for these clients; may be repeated")
+	inv.AddSetFlags(c, given, schema.Exports.Fields, schema.ExportRules.Fields)
 	return c
 }
 
-func runExportSet(inv *command.Invocation, c *cobra.Command, o *exportOptions, arg string) error {
-	if !command.GivesFlag(c, "to") {
-		return cmderr.Usagef("nothing to set; --to only selects a rule, so give a flag such as --read-only")
-	}
-	if err := o.rule.SetSecurity(strings.Join(o.sec, ":"), strings.Join(o.xprtsec, ":")); err != nil {
-		return cmderr.Usagef("--%v", err)
+func runExportSet(inv *command.Invocation, c *cobra.Command, given field.Changes, to []string, arg string) error {
+	if len(given) == 0 {
+		return command.NothingToSet(c)
 	}
 	dir, err := command.LocateDirectory(inv, arg)
 	if err != nil {
@@ -62,7 +59,7 @@ func runExportSet(inv *command.Invocation, c *cobra.Command, o *exportOptions, a
 		var now *admin.Export
 		if err := admin.ChangeExport(ctx, confirmedExports(inv, f.Client), dir.Volume, dir.Name, func(e *admin.Export) error {
 			was, now = exportSettings(e), e
-			return o.apply(c, e)
+			return changeExport(e, given, to)
 		}); err != nil {
 			return err
 		}
@@ -75,47 +72,36 @@ func runExportSet(inv *command.Invocation, c *cobra.Command, o *exportOptions, a
 	})
 }
 
-// apply changes the settings that the flags of "export set" give.
-func (o *exportOptions) apply(c *cobra.Command, e *admin.Export) error {
-	selected := o.to
-	if len(selected) == 0 && command.GivesFlag(c, "mount") {
+// changeExport makes the given changes in an export, and in its rules for the selected clients.
+func changeExport(e *admin.Export, given field.Changes, selected []string) error {
+	if len(selected) == 0 && schema.ExportRules.Concerns(given) {
 		if len(e.Rules) != 1 {
 			return cmderr.Usagef("export %s has %d rules; select one with --to (see `ashlar export list`)", e.Source(), len(e.Rules))
 		}
 		selected = []string{e.Rules[0].To}
 	}
-	command.SetIfGiven(c, "mount", &e.Mount, o.mount)
+	schema.Exports.Apply(e, given)
 	for _, to := range selected {
 		r := e.RuleFor(to)
 		if r == nil {
 			return cmderr.Hintf(command.Failf(ashlar.NotExist, "export %s has no rule for %s", e.Source(), to), "to allow more clients, use `ashlar export add`")
 		}
-		if r.Squash == admin.SquashNone && c.Flags().Changed("squash") { // the IDs were not in use, so 0 was no choice
+		if r.Squash == admin.SquashNone && given.Has("squash") { // the IDs were not in use, so 0 was no choice
 			r.UID, r.GID = cmp.Or(r.UID, ashlar.Nobody), cmp.Or(r.GID, ashlar.Nobody)
 		}
-		command.SetIfGiven(c, "read-only", &r.ReadOnly, o.rule.ReadOnly)
-		command.SetIfGiven(c, "squash", &r.Squash, admin.Squash(o.squash))
-		command.SetIfGiven(c, "uid", &r.UID, o.rule.UID)
-		command.SetIfGiven(c, "gid", &r.GID, o.rule.GID)
-		command.SetIfGiven(c, "any-port", &r.AnyPort, o.rule.AnyPort)
-		command.SetIfGiven(c, "manage-gids", &r.ManageGIDs, o.rule.ManageGIDs)
-		command.SetIfGiven(c, "ino32", &r.Ino32, o.rule.Ino32)
-		command.SetIfGiven(c, "sec", &r.Sec, o.rule.Sec)
-		command.SetIfGiven(c, "xprtsec", &r.Xprtsec, o.rule.Xprtsec)
+		schema.ExportRules.Apply(r, given)
 	}
 	e.AnonymousRoot = true
 	return nil
 }
 
 func exportSettings(e *admin.Export) command.SettingValues {
-	v := command.SettingValues{"mount": e.Mount}
+	v := schema.Exports.Texts(e)
 	for _, r := range e.Rules {
-		for name, value := range map[string]any{
-			"read-only": r.ReadOnly, "squash": r.Squash, "uid": r.UID, "gid": r.GID, "any-port": r.AnyPort,
-			"manage-gids": r.ManageGIDs, "ino32": r.Ino32, "sec": cmp.Or(r.Sec, admin.SecSys), "xprtsec": r.Xprtsec,
-		} {
-			v[name+" for "+r.To] = fmt.Sprint(value)
+		for flag, text := range schema.ExportRules.Texts(&r) {
+			v[flag+" for "+r.To] = text
 		}
+		v["xprtsec for "+r.To] = r.Xprtsec // as in the record, where it is empty by default
 	}
 	return v
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/siteconfig"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -150,75 +152,26 @@ func runPoolInfo(ctx context.Context, inv *command.Invocation, name string) erro
 	})
 }
 
-type poolOptions struct {
-	replicas uint8
-	writeMin uint8
-	domain   string
-	labels   []string
-	limit    string
-	after    time.Duration
-	force    bool
-}
-
-func (o *poolOptions) addFlags(c *cobra.Command) {
-	f := c.Flags()
-	f.Uint8Var(&o.replicas, "replicas", 0, "number of replicas, 1 to 5"+command.CreateDefault(c, "3, or fewer until the pool has three failure domains"))
-	f.Uint8Var(&o.writeMin, "write-min", 0, "minimum number of replicas that must store a write before it is acknowledged"+command.CreateDefault(c, "2 with three or more replicas, otherwise 1"))
-	f.StringVar(&o.domain, "domain", "", "failure domain: put each replica on a different disk, node or rack"+command.CreateDefault(c, "node"))
-	f.StringVar(&o.limit, "repair-bandwidth", "", "bytes per second that each node may send for repair and rebalancing, such as 50MiB; \"default\" selects 200MiB")
-	f.DurationVar(&o.after, "repair-after", 0, "how long a node or disk can be absent before its replicas are recreated elsewhere"+
-		command.CreateDefault(c, "pool.repair_after in ashlar.toml, normally 10m"))
-	f.StringSliceVar(&o.labels, "labels", nil, "use only disks that have these labels, separated by commas")
-}
-
-// parse checks the name of a pool and the flags, and converts the flags.
-func (o *poolOptions) parse(name string) (*admin.PoolOptions, error) {
-	m := &admin.PoolOptions{Replicas: o.replicas, WriteMin: o.writeMin, Labels: o.labels, Force: o.force}
+// poolOptions checks the name of a pool, and returns the request with only the given settings.
+func poolOptions(name string, given field.Changes) (*admin.PoolOptions, error) {
+	p := schema.Pools.Apply(&schema.Pool{}, given)
 	if !config.ValidName(name) {
 		return nil, cmderr.Usagef("invalid pool name %q: %s", name, config.NameRule)
 	}
-	if o.replicas > ashlar.ReplicasMax {
-		return nil, cmderr.Usagef("invalid --replicas %d: must be 1 to %d", o.replicas, ashlar.ReplicasMax)
+	if p.Replicas > 0 && p.WriteMin > p.Replicas {
+		return nil, cmderr.Usagef("invalid --write-min %d: must not exceed the number of replicas (%d)", p.WriteMin, p.Replicas)
 	}
-	if o.replicas > 0 && o.writeMin > o.replicas {
-		return nil, cmderr.Usagef("invalid --write-min %d: must not exceed the number of replicas (%d)", o.writeMin, o.replicas)
+	if given.Has("labels") {
+		p.Labels = append([]string{}, p.Labels...) // an empty list removes the labels
 	}
-	if err := o.repair(m); err != nil {
-		return nil, err
-	}
-	if o.domain != "" {
-		d, ok := ashlar.ParseDomain(o.domain)
-		if !ok {
-			return nil, cmderr.Usagef("invalid --domain %q: must be disk, node or rack", o.domain)
-		}
-		m.Domain = d
-	}
-	return m, clustercmd.CheckLabels(o.labels)
-}
-
-// repair sets what the options say of repair.
-func (o *poolOptions) repair(m *admin.PoolOptions) error {
-	if o.after < 0 || o.after > 0 && o.after < time.Second {
-		return cmderr.Usagef("invalid --repair-after %v: must be at least 1s", o.after)
-	}
-	m.RepairAfter = o.after
-	switch o.limit {
-	case "":
-		return nil
-	case "default":
-		m.RepairBandwidth = admin.DefaultRepairBandwidth
-		return nil
-	}
-	n, err := config.ParseSize(o.limit)
-	if err != nil || n == 0 {
-		return cmderr.Usagef("invalid --repair-bandwidth %q: must be bytes per second, such as 50MiB, or default; to stop repair, use `ashlar repair pause`", o.limit)
-	}
-	m.RepairBandwidth = n
-	return nil
+	domain, _ := ashlar.ParseDomain(p.Domain) // it is valid or empty
+	return &admin.PoolOptions{
+		Replicas: p.Replicas, WriteMin: p.WriteMin, Domain: domain, Labels: p.Labels, RepairAfter: p.RepairAfter, RepairBandwidth: p.RepairBandwidth,
+	}, nil
 }
 
 func newPoolCreateCmd(inv *command.Invocation) *cobra.Command {
-	var o poolOptions
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "create POOL", Short: "create a pool",
 		Long: `Creates a pool. Without --labels, it uses all disks. The command fails if the
@@ -230,14 +183,14 @@ yet, the pool can store data once they span --write-min failure domains.
   ashlar pool create scratch --replicas 1`,
 		Args: command.Args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			m, err := o.parse(a[0])
+			m, err := poolOptions(a[0], given)
 			if err != nil {
 				return err
 			}
 			return changePool(c.Context(), inv, a[0], "created", m.Labels, func(conn *admin.Conn) error { return conn.CreatePool(c.Context(), a[0], *m) })
 		},
 	}
-	o.addFlags(c)
+	inv.AddCreateFlags(c, given, schema.Pools.Fields)
 	return c
 }
 
@@ -261,7 +214,8 @@ func changePool(ctx context.Context, inv *command.Invocation, name, done string,
 }
 
 func newPoolSetCmd(inv *command.Invocation) *cobra.Command {
-	var o poolOptions
+	var force bool
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set POOL", Short: "change the settings of a pool",
 		Long: `Changes the settings of a pool while it is in use. Settings that you do not give
@@ -280,21 +234,19 @@ volumes or images, you need --force.
   ashlar pool set default --repair-bandwidth 50MiB --repair-after 30m`,
 		Args: command.Args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			m, err := o.parse(a[0])
+			m, err := poolOptions(a[0], given)
 			if err != nil {
 				return err
 			}
-			if c.Flags().Changed("labels") {
-				m.Labels = append([]string{}, m.Labels...) // an empty list removes the labels
+			if len(given) == 0 {
+				return command.NothingToSet(c)
 			}
-			if m.Replicas == 0 && m.WriteMin == 0 && m.Domain == 0 && m.RepairBandwidth == 0 && m.RepairAfter == 0 && m.Labels == nil {
-				return cmderr.Usagef("nothing to set; give --replicas, --write-min, --domain, --labels, --repair-bandwidth or --repair-after")
-			}
+			m.Force = force
 			return changePool(c.Context(), inv, a[0], "changed", m.Labels, func(conn *admin.Conn) error { return conn.UpdatePool(c.Context(), a[0], *m) })
 		},
 	}
-	o.addFlags(c)
-	c.Flags().BoolVar(&o.force, "force", false, "allow fewer replicas, a lower write-min or a smaller failure domain")
+	inv.AddSetFlags(c, given, schema.Pools.Fields)
+	c.Flags().BoolVar(&force, "force", false, "allow fewer replicas, a lower write-min or a smaller failure domain")
 	return c
 }
 

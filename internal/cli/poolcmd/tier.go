@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +15,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -32,16 +33,9 @@ files stay replicated.`,
 		newTierSetCmd(inv), newTierStatusCmd(inv), newTierFlushCmd(inv), newTierOffCmd(inv))
 }
 
-type tierSetOptions struct {
-	code     string
-	labels   []string
-	after    time.Duration
-	compress bool
-	force    bool
-}
-
 func newTierSetCmd(inv *command.Invocation) *cobra.Command {
-	var o tierSetOptions
+	var force bool
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set POOL", Short: "give a pool a cold tier, or change its settings",
 		Long: `Gives a pool a cold tier, or changes its tier. A new tier needs --code. Settings
@@ -74,44 +68,15 @@ The command also cancels an unfinished "ashlar tier off".
   ashlar tier set default --after 7d --compress=false`,
 		Args: command.Args(1, 1), ValidArgsFunction: inv.CompleteFirstFromStatus(PoolNames),
 		RunE: func(c *cobra.Command, a []string) error {
-			edit, err := o.parse(c)
-			if err != nil {
-				return err
-			}
-			return inv.Admin(func(conn *admin.Conn) error { return runTierSet(c.Context(), inv, conn, a[0], edit) })
+			return inv.Admin(func(conn *admin.Conn) error { return runTierSet(c.Context(), inv, conn, a[0], given, force) })
 		},
 	}
-	f := c.Flags()
-	f.StringVar(&o.code, "code", "", "numbers of data and parity shards: "+strings.Join(admin.TierCodes(), ", "))
-	f.StringSliceVar(&o.labels, "labels", nil, "put shards only on disks that have these labels, separated by commas (default for a new tier: the pool's disks)")
-	f.DurationVar(&o.after, "after", 0, "how long a chunk must go without writes before it is encoded (default for a new tier: 1d)")
-	f.BoolVar(&o.compress, "compress", false, "compress data with zstd when it is encoded")
-	f.BoolVar(&o.force, "force", false, "allow a change after which idle data survives fewer failures")
-	inv.CompleteFlag(c, "code", cobra.FixedCompletions(admin.TierCodes(), cobra.ShellCompDirectiveNoFileComp))
+	inv.AddSetFlags(c, given, schema.Tiers.Fields)
+	c.Flags().BoolVar(&force, "force", false, "allow a change after which idle data survives fewer failures")
 	return c
 }
 
-// parse checks the flags. It returns a function that applies the given flags to a tier's settings.
-func (o tierSetOptions) parse(c *cobra.Command) (edit func(*admin.TierOptions), err error) {
-	var code admin.TierCode
-	if c.Flags().Changed("code") {
-		if code, err = admin.ParseTierCode(o.code); err != nil {
-			return nil, err
-		}
-	}
-	if c.Flags().Changed("after") && (o.after < time.Second || o.after > 365*24*time.Hour) {
-		return nil, cmderr.Hintf(cmderr.Usagef("invalid --after %v: must be between 1s and 1y", o.after), "to encode the present data at once, run `ashlar tier flush`")
-	}
-	return func(settings *admin.TierOptions) {
-		command.SetIfGiven(c, "code", &settings.Code, code)
-		command.SetIfGiven(c, "labels", &settings.Labels, o.labels)
-		command.SetIfGiven(c, "after", &settings.After, o.after)
-		command.SetIfGiven(c, "compress", &settings.Compress, o.compress)
-		settings.Force = o.force
-	}, clustercmd.CheckLabels(o.labels)
-}
-
-func runTierSet(ctx context.Context, inv *command.Invocation, conn *admin.Conn, pool string, edit func(*admin.TierOptions)) error {
+func runTierSet(ctx context.Context, inv *command.Invocation, conn *admin.Conn, pool string, given field.Changes, force bool) error {
 	st, err := conn.Summary(ctx)
 	if err != nil {
 		return err
@@ -120,11 +85,11 @@ func runTierSet(ctx context.Context, inv *command.Invocation, conn *admin.Conn, 
 	if !slices.Contains(PoolNames(st), pool) {
 		return err
 	}
-	settings := admin.TierOptionsOf(tier)
-	if edit(&settings); settings.Code == (admin.TierCode{}) {
+	settings := schema.Tiers.Apply(new(schema.TierOf(tier)), given)
+	if settings.Code == "" {
 		return cmderr.Hintf(cmderr.Usagef("pool %s has no tier settings yet, so --code is required", pool), "`ashlar tier set --help` compares the codes")
 	}
-	if err := conn.SetTier(ctx, pool, settings); err != nil {
+	if err := conn.SetTier(ctx, pool, settings.Options(force)); err != nil {
 		return err
 	}
 	inv.Sayf("set the cold tier of pool %s", pool)

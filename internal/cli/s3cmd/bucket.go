@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
@@ -161,7 +162,7 @@ func runBucketInfo(ctx context.Context, inv *command.Invocation, a *admin.Conn, 
 		inv.Sayf("owner: %s", b.Owner+map[bool]string{true: " (revoked)"}[d.ownerRevoked])
 	}
 	inv.Sayf("versioning: %s\nobject lock: %s\naccess: %s", b.Versioning, objectLockText(b), bucketAccess(b))
-	if block := BlockText(b.Block()); block != "" {
+	if block := schema.FormatBlock(b.PublicAccessBlock); block != "" {
 		inv.Sayf("public access block: %s", block)
 	}
 	if b.Location != "" {

@@ -7,9 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,6 +17,8 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -33,32 +33,12 @@ compliance:30d or governance:1y. The modes are:
               A period of more than a year needs --force.
 `
 
-var retentionSyntax = regexp.MustCompile(`^(governance|compliance):([1-9][0-9]{0,5})([dy])$`)
-
-// parseRetention reads the value of --retention.
-func parseRetention(s string) (admin.Retention, error) {
-	if s == "" || s == "none" {
-		return admin.Retention{}, nil
-	}
-	m := retentionSyntax.FindStringSubmatch(strings.ToLower(s))
-	if m == nil {
-		return admin.Retention{}, cmderr.Usagef("invalid --retention %q: must be none, or a mode and a period such as compliance:30d or governance:1y", s)
-	}
-	n, _ := strconv.ParseUint(m[2], 10, 32) // at most six digits
-	if m[3] == "y" {
-		return admin.Retention{Mode: admin.RetentionMode(m[1]), Years: uint32(n)}, nil
-	}
-	return admin.Retention{Mode: admin.RetentionMode(m[1]), Days: uint32(n)}, nil
-}
-
 func completeRetention(inv *command.Invocation, c *cobra.Command) {
 	inv.CompleteFlag(c, "retention", cobra.FixedCompletions([]string{"governance:", "compliance:", "none"}, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
 }
 
 func newBucketCreateCmd(inv *command.Invocation) *cobra.Command {
-	var o admin.BucketOptions
-	var retention string
-	var access accessFlags
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "create NAME PATH", Short: "serve a directory as a bucket",
 		Long: `Serves a directory as the S3 bucket NAME. PATH is VOLUME:/PATH or a path on a
@@ -85,44 +65,33 @@ or deleted over any protocol. It also turns versioning on. You cannot turn
 object lock off again.
 
 ` + retentionHelp + `
-All masters must have a release that supports buckets. For the first bucket of
-a cluster, they must also all be running.
-
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 		Example: `  ashlar bucket create photos main:/photos --public-read
   ashlar bucket create backups main:/backups --object-lock --retention compliance:30d`,
 		Args: command.Args(2, 2),
-		RunE: func(c *cobra.Command, a []string) (err error) {
+		RunE: func(c *cobra.Command, a []string) error {
 			if err := admin.CheckBucketName(a[0]); err != nil {
 				return err
 			}
-			if o.Retention, err = parseRetention(retention); err != nil {
-				return err
-			}
-			if o.Retention != (admin.Retention{}) && !o.ObjectLock {
+			b := schema.Buckets.New(given)
+			if b.Name = a[0]; b.Retention != (admin.Retention{}) && !b.ObjectLock {
 				return cmderr.Usagef("--retention requires --object-lock")
 			}
-			if err := access.parse(c); err != nil {
+			if err := checkBlock(&b.Bucket, given, ""); err != nil {
 				return err
 			}
-			if err := access.checkBlock(admin.Bucket{Name: a[0]}, o.PublicRead, ""); err != nil {
-				return err
-			}
-			o.ACLs, o.PublicAccessBlock, o.Location = access.acls, access.parsedBlock, access.location
 			dir, err := command.LocateDirectory(inv, a[1])
 			if err != nil {
 				return err
 			}
-			o.Volume, o.Path = dir.Volume, dir.Name
+			o := admin.BucketOptions{
+				Volume: dir.Volume, Path: dir.Name, Versioning: b.Versioning == admin.VersioningEnabled, ObjectLock: b.ObjectLock, Retention: b.Retention,
+				PublicRead: b.PublicRead, ACLs: b.ACLs, PublicAccessBlock: b.PublicAccessBlock, Location: b.Location,
+			}
 			return inv.Admin(func(conn *admin.Conn) error { return runBucketCreate(c.Context(), inv, conn, a[0], o) })
 		},
 	}
-	f := c.Flags()
-	f.BoolVar(&o.Versioning, "versioning", false, "keep the old versions of objects")
-	f.BoolVar(&o.ObjectLock, "object-lock", false, "allow locking objects against changes and deletion; this is permanent")
-	f.StringVar(&retention, "retention", "", "lock new objects by default, as `MODE:PERIOD`; requires --object-lock")
-	f.BoolVar(&o.PublicRead, "public-read", false, "allow anyone to read world-readable objects without a key, but not to list them")
-	access.register(inv, c)
+	inv.AddCreateFlags(c, given, schema.Buckets.Fields)
 	completeRetention(inv, c)
 	return c
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -34,7 +35,7 @@ All nodes must support this setting.
 		Example: "  ashlar bucket retention set 90d\n  ashlar bucket retention set 7y",
 		Args:    command.Args(1, 1), ValidArgsFunction: cobra.FixedCompletions([]string{"90d", "1y", "10y", "100y"}, cobra.ShellCompDirectiveNoFileComp),
 		RunE: func(c *cobra.Command, a []string) error {
-			limit, err := parseRetention("compliance:" + strings.TrimSpace(a[0]))
+			limit, err := schema.ParseRetention("compliance:" + strings.TrimSpace(a[0]))
 			if err != nil {
 				return cmderr.Usagef("invalid maximum retention %q: must be a number of days or years, such as 90d or 7y", a[0])
 			}

@@ -11,21 +11,20 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 type bucketSetOptions struct {
-	versioning, retention, policyFile    string
-	objectLock, publicRead, removePolicy bool
-
-	hasObjectLock, hasPublicRead bool // the flag was given, possibly as false
-	parsedRetention              admin.Retention
-	access                       accessFlags
+	given        field.Changes
+	policyFile   string
+	removePolicy bool
 }
 
 func newBucketSetCmd(inv *command.Invocation) *cobra.Command {
-	var o bucketSetOptions
+	o := bucketSetOptions{given: field.Changes{}}
 	c := &cobra.Command{
 		Use: "set NAME", Short: "change the settings or the policy of a bucket",
 		Long: `Changes the settings of an S3 bucket. Settings that you omit keep their values.
@@ -49,9 +48,11 @@ a shorter retention, and a policy that lacks a Deny statement of the present one
   ashlar bucket set photos --remove-policy --force`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteBuckets(inv),
 		RunE: func(c *cobra.Command, names []string) error {
-			o.hasObjectLock, o.hasPublicRead = c.Flags().Changed("object-lock"), c.Flags().Changed("public-read")
-			if err := cmp.Or(o.access.parse(c), o.check()); err != nil {
-				return err
+			switch {
+			case !command.GivesFlag(c):
+				return command.NothingToSet(c, "--policy-file", "--remove-policy")
+			case o.policyFile != "" && o.removePolicy:
+				return cmderr.Usagef("--policy-file cannot be combined with --remove-policy")
 			}
 			text, err := o.readPolicy(inv, names[0])
 			if err != nil {
@@ -60,32 +61,12 @@ a shorter retention, and a policy that lacks a Deny statement of the present one
 			return inv.Admin(func(a *admin.Conn) error { return runBucketSet(c.Context(), inv, a, names[0], &o, text) })
 		},
 	}
+	inv.AddSetFlags(c, o.given, schema.Buckets.Fields)
 	f := c.Flags()
-	f.StringVar(&o.versioning, "versioning", "", "set versioning to enabled or suspended")
-	f.BoolVar(&o.objectLock, "object-lock", false, "allow locking objects against changes and deletion; this is permanent")
-	f.StringVar(&o.retention, "retention", "", "lock new objects by default, as `MODE:PERIOD`, or none")
-	f.BoolVar(&o.publicRead, "public-read", false, "allow anyone to read world-readable objects without a key, but not to list them; turn it off with --public-read=false")
 	f.StringVar(&o.policyFile, "policy-file", "", "replace the bucket policy with the JSON in this file")
 	f.BoolVar(&o.removePolicy, "remove-policy", false, "delete the bucket policy")
-	states := []string{string(admin.VersioningEnabled), string(admin.VersioningSuspended)}
-	inv.CompleteFlag(c, "versioning", cobra.FixedCompletions(states, cobra.ShellCompDirectiveNoFileComp))
-	o.access.register(inv, c)
 	completeRetention(inv, c)
 	return c
-}
-
-// check refuses flags that are wrong for every bucket, and parses the retention.
-func (o *bucketSetOptions) check() (err error) {
-	switch v := admin.Versioning(o.versioning); {
-	case *o == bucketSetOptions{}:
-		return cmderr.Usagef("nothing to change: give at least one flag; see `ashlar bucket set --help`")
-	case v != "" && v != admin.VersioningEnabled && v != admin.VersioningSuspended:
-		return cmderr.Usagef("invalid --versioning %q: must be enabled or suspended", o.versioning)
-	case o.policyFile != "" && o.removePolicy:
-		return cmderr.Usagef("--policy-file cannot be combined with --remove-policy")
-	}
-	o.parsedRetention, err = parseRetention(o.retention)
-	return err
 }
 
 // readPolicy returns the validated contents of --policy-file, or "" without that flag.
@@ -104,17 +85,19 @@ func (o *bucketSetOptions) readPolicy(inv *command.Invocation, bucket string) (s
 }
 
 // change returns the change of the settings that the masters enforce.
-func (o *bucketSetOptions) change(b *admin.BucketInfo) (admin.BucketChange, error) {
-	change := admin.BucketChange{Versioning: admin.Versioning(o.versioning)}
-	switch locks := b.ObjectLock || o.objectLock; {
-	case b.ObjectLock && o.hasObjectLock && !o.objectLock:
+func (o *bucketSetOptions) change(b, now *admin.BucketInfo) (change admin.BucketChange, _ error) {
+	if o.given.Has("versioning") {
+		change.Versioning = now.Versioning
+	}
+	switch {
+	case b.ObjectLock && !now.ObjectLock:
 		return change, command.Failf(ashlar.Conflict, "cannot turn off object lock of bucket %s: it is permanent; --retention none stops locking new objects", b.Name)
-	case locks && change.Versioning == admin.VersioningSuspended:
+	case now.ObjectLock && change.Versioning == admin.VersioningSuspended:
 		return change, command.Failf(ashlar.Conflict, "cannot suspend versioning of bucket %s: object lock requires versioning", b.Name)
-	case !locks && o.parsedRetention != admin.Retention{}:
+	case !now.ObjectLock && now.Retention != admin.Retention{}:
 		return change, cmderr.Usagef("bucket %s has no object lock: add --object-lock to turn it on permanently", b.Name)
-	case locks && o.retention != "", o.objectLock && !b.ObjectLock:
-		change.Versioning, change.Lock = admin.VersioningEnabled, &o.parsedRetention
+	case now.ObjectLock && (o.given.Has("retention") || !b.ObjectLock):
+		change.Versioning, change.Lock = admin.VersioningEnabled, &now.Retention
 	}
 	return change, nil
 }
@@ -124,8 +107,9 @@ func runBucketSet(ctx context.Context, inv *command.Invocation, a *admin.Conn, n
 	if err != nil {
 		return err
 	}
-	change, err := o.change(b)
-	if err := cmp.Or(err, o.access.checkBlock(b.Bucket, o.publicRead, policyText)); err != nil {
+	now := schema.Buckets.Apply(new(*b), o.given)
+	change, err := o.change(b, now)
+	if err := cmp.Or(err, checkBlock(&now.Bucket, o.given, policyText)); err != nil {
 		return err
 	}
 	keys, _, err := admin.ReadS3Keys(ctx, a)
@@ -133,19 +117,13 @@ func runBucketSet(ctx context.Context, inv *command.Invocation, a *admin.Conn, n
 		return err
 	}
 	edit := func(b *admin.Bucket) {
-		if o.hasPublicRead {
-			b.PublicRead = o.publicRead
-		}
+		*b = schema.Buckets.Apply(&admin.BucketInfo{Bucket: *b}, o.given).Bucket
 		if o.removePolicy || policyText != "" {
 			b.SetPolicy(policyText, false, keys)
 		}
-		o.access.apply(b)
 	}
-	now := *b
-	if edit(&now.Bucket); change.Lock != nil {
-		now.ObjectLock, now.Retention = true, *change.Lock
-	}
-	if err := inv.Confirm(weakening.Bucket(b, &now).WithoutGrants()); err != nil {
+	edit(&now.Bucket)
+	if err := inv.Confirm(weakening.Bucket(b, now).WithoutGrants()); err != nil {
 		return err
 	}
 	if change != (admin.BucketChange{}) {
@@ -156,7 +134,7 @@ func runBucketSet(ctx context.Context, inv *command.Invocation, a *admin.Conn, n
 	if _, err = admin.ChangeBucket(ctx, a, &b.Bucket, edit); err != nil {
 		return err
 	}
-	if o.hasPublicRead || o.removePolicy || policyText != "" || o.access != (accessFlags{}) {
+	if o.removePolicy || policyText != "" || o.given.Has("public-read", "acls", "block-public-access", "location") {
 		AwaitCaches(ctx)
 	}
 	if b, err = a.Bucket(ctx, name); err != nil {

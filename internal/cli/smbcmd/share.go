@@ -15,8 +15,9 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -30,70 +31,11 @@ service and to manage its users, see "ashlar smb".`,
 		inv.WithForceFlag(newShareAddCmd(inv)), inv.WithForceFlag(newShareSetCmd(inv)), newShareListCmd(inv), newShareRemoveCmd(inv), inv.WithForceFlag(newShareImportCmd(inv)))
 }
 
-// shareFlags are the flags of "share add" and "share set".
-type shareFlags struct {
-	share           admin.Share
-	rule            admin.ShareRule
-	options         []string
-	timeMachine     bool
-	timeMachineSize string
-	skipCheck       bool
-}
-
-func (o *shareFlags) addFlags(inv *command.Invocation, c *cobra.Command) {
-	f := c.Flags()
-	f.StringSliceVar(&o.share.Users, "users", nil, "allow only these users and @groups")
-	f.BoolVar(&o.share.Team, "team", false, "let the users work on all files in the directory, regardless of their owners; creates a missing directory")
-	f.BoolVar(&o.skipCheck, "skip-user-check", false, "accept users who do not exist or cannot write to the directory")
-	f.BoolVar(&o.share.ReadOnly, "read-only", false, "share the directory read-only")
-	f.StringSliceVar(&o.rule.To, "to", nil, "allow only clients from this IP address or network; may be repeated (default ALL)")
-	f.StringVar((*string)(&o.rule.Squash), "squash", string(admin.SquashNone), "which users to restrict: root (deny access to root), all (map all users to nobody) or none")
-	f.BoolVar(&o.rule.Encrypt, "encrypt", false, "require SMB encryption, and reject clients that do not support it")
-	f.BoolVar(&o.share.Guest, "guest", false, "allow guests without an account, as the user nobody, unless --users excludes that user")
-	f.BoolVar(&o.share.Hidden, "hidden", false, "hide the share from users who browse the server")
-	f.StringVar(&o.share.Comment, "comment", "", "description that users see when they browse the server")
-	f.StringVar((*string)(&o.share.Mode), "mode", string(admin.ShareLocks), "feature to enable: shared-locks or durable-handles")
-	f.BoolVar(&o.share.SMBOnly, "smb-only", false, "let clients cache files, because no other protocol or command uses the directory")
-	f.BoolVar(&o.timeMachine, "time-machine", false, "offer the share to macOS as a Time Machine disk; implies --smb-only and --mode durable-handles")
-	f.StringVar(&o.timeMachineSize, "time-machine-size", "", "with --time-machine: size of the disk, such as 1TiB; macOS deletes old backups to stay within it")
-	f.StringArrayVar(&o.options, "option", nil, "set an smb.conf parameter, as `NAME=VALUE`; may be repeated")
-	modes := []string{string(admin.ShareLocks), string(admin.ShareDurable)}
-	inv.CompleteFlag(c, "mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
-	squashes := []string{string(admin.SquashRoot), string(admin.SquashAll), string(admin.SquashNone)}
-	inv.CompleteFlag(c, "squash", cobra.FixedCompletions(squashes, cobra.ShellCompDirectiveNoFileComp))
-}
-
-// parseOptions sets o.share.Options.
-func (o *shareFlags) parseOptions() error {
-	o.share.Options = map[string]string{}
-	for _, option := range o.options {
-		name, value, ok := strings.Cut(option, "=")
-		if !ok {
-			return cmderr.Usagef("invalid --option %q: must be NAME=VALUE", option)
-		}
-		if strings.Trim(value, " \t,;\"") == "" { // Samba reads each of these as an empty list
-			return cmderr.Usagef("--option %q: the value is empty (is a shell variable unset?)", option)
-		}
-		name, _ = admin.ShareOption(name)
-		if _, twice := o.share.Options[name]; twice { // the second list would replace the first
-			return cmderr.Usagef("--option %q is given twice: put all its values in one flag", name)
-		}
-		o.share.Options[name] = value
-	}
-	if o.timeMachine {
-		o.share.Options[admin.TimeMachineOption] = "yes"
-	}
-	if o.timeMachineSize != "" {
-		if _, err := config.ParseSize(o.timeMachineSize); err != nil {
-			return cmderr.Usagef("invalid --time-machine-size: %v", err)
-		}
-		o.share.Options[admin.TimeMachineSizeOption] = o.timeMachineSize
-	}
-	return nil
-}
+const skipCheckHelp = "accept users who do not exist or cannot write to the directory"
 
 func newShareAddCmd(inv *command.Invocation) *cobra.Command {
-	var o shareFlags
+	var skipCheck bool
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "add NAME PATH", Short: "create an SMB share",
 		Long: `Shares a directory, including all its subdirectories, over SMB. PATH is
@@ -139,22 +81,20 @@ combine them. Choose one with --mode:
   ashlar share add backups main:/backups/%U --time-machine --time-machine-size 1TiB`,
 		Args: command.Args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
-			s := &o.share
-			s.Name = a[0]
-			if err := o.parseOptions(); err != nil {
-				return err
-			}
-			if s.TimeMachine() && !c.Flags().Changed("mode") {
+			s, parameters := schema.Shares.New(given), schema.ShareParameters.New(given)
+			s.Name, s.Options = a[0], parameters.Options()
+			if s.TimeMachine() && !given.Has("mode") {
 				s.Mode = admin.ShareDurable
 			}
 			if len(s.Users) == 0 {
 				s.Users = defaultShareUsers(s)
 			}
 			s.Hidden = s.Hidden || s.IsHomes() // users still see the share that has their own name
-			return o.add(c.Context(), inv, a[1])
+			return runShareAdd(c.Context(), inv, s, parameters.ShareRule, a[1], skipCheck)
 		},
 	}
-	o.addFlags(inv, c)
+	inv.AddCreateFlags(c, given, schema.Shares.Fields, schema.ShareParameters.Fields)
+	c.Flags().BoolVar(&skipCheck, "skip-user-check", false, skipCheckHelp)
 	return c
 }
 
@@ -166,13 +106,8 @@ func defaultShareUsers(s *admin.Share) []string {
 	return nil
 }
 
-func (o *shareFlags) add(ctx context.Context, inv *command.Invocation, arg string) error {
-	s := &o.share
-	where, err := inv.Locate(arg, command.DirectoryUsage)
-	if err != nil {
-		return err
-	}
-	r, err := command.NeedVolumePath(where)
+func runShareAdd(ctx context.Context, inv *command.Invocation, s *admin.Share, rule admin.ShareRule, arg string, skipCheck bool) error {
+	r, err := command.LocateDirectory(inv, arg)
 	if err != nil {
 		return err
 	}
@@ -185,10 +120,10 @@ func (o *shareFlags) add(ctx context.Context, inv *command.Invocation, arg strin
 		if s.Users, err = accounts.Split(ctx, s.Users, nil); err != nil {
 			return err
 		}
-		if err := s.Confine(o.rule); err != nil {
+		if err := s.Confine(rule); err != nil {
 			return err
 		}
-		if err := o.store(ctx, f, &shareChange{inv: inv, accounts: accounts, now: s}); err != nil {
+		if err := storeShare(ctx, f, &shareChange{inv: inv, accounts: accounts, now: s}, skipCheck); err != nil {
 			return err
 		}
 		inv.Sayf("%s is shared as %s", s.Source(), s.Name)
@@ -198,8 +133,8 @@ func (o *shareFlags) add(ctx context.Context, inv *command.Invocation, arg strin
 	})
 }
 
-// store adds a share, unless it exists with the same settings. It changes no permissions if the name is taken.
-func (o *shareFlags) store(ctx context.Context, f *command.Files, change *shareChange) error {
+// storeShare adds a share, unless it exists with the same settings. It changes no permissions if the name is taken.
+func storeShare(ctx context.Context, f *command.Files, change *shareChange, skipCheck bool) error {
 	s := change.now
 	taken := func(was *admin.Share) error {
 		if changes := command.ChangedSettings(ShareSettings(was), ShareSettings(s)); len(changes) > 0 {
@@ -213,7 +148,7 @@ func (o *shareFlags) store(ctx context.Context, f *command.Files, change *shareC
 	} else if old != nil {
 		s.TeamGID = old.TeamGID
 	}
-	if err := change.check(ctx, f, false, o.skipCheck || old != nil); err != nil {
+	if err := change.check(ctx, f, false, skipCheck || old != nil); err != nil {
 		return err
 	}
 	if err := change.inv.Confirm(change.effects()); err != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,18 +11,25 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 type shareSetFlags struct {
-	shareFlags
-	path  string
-	clear []string
+	given     field.Changes
+	path      string
+	clear     []string
+	skipCheck bool
+
+	// share and parameters have the given values, and otherwise the defaults.
+	share      *admin.Share
+	parameters *schema.Parameters
 }
 
 func newShareSetCmd(inv *command.Invocation) *cobra.Command {
-	var o shareSetFlags
+	o := shareSetFlags{given: field.Changes{}}
 	c := &cobra.Command{
 		Use: "set NAME", Short: "change some settings of an SMB share",
 		Long: `Changes the given settings of a share, and keeps all others. --users and --to
@@ -47,8 +53,8 @@ allowing guests or stops being SMB-only, or if its directory, mode, options or
 		Args: command.Args(1, 1), ValidArgsFunction: Complete(inv, ShareNames),
 		RunE: func(c *cobra.Command, a []string) error { return o.run(inv, c, a[0]) },
 	}
-	o.addFlags(inv, c)
-	command.HideDefaults(c)
+	inv.AddSetFlags(c, o.given, schema.Shares.Fields, schema.ShareParameters.Fields)
+	c.Flags().BoolVar(&o.skipCheck, "skip-user-check", false, skipCheckHelp)
 	c.Flags().StringVar(&o.path, "path", "", "share this directory instead, as `VOLUME:/PATH`")
 	c.Flags().StringSliceVar(&o.clear, "clear", nil, "remove a `SETTING`: users (allow all users, or in homes the owner), comment, or an smb.conf parameter; may be repeated")
 	inv.CompleteFlag(c, "clear", cobra.FixedCompletions(append([]string{"users", "comment"}, admin.ShareOptions()...), cobra.ShellCompDirectiveNoFileComp))
@@ -57,11 +63,10 @@ allowing guests or stops being SMB-only, or if its directory, mode, options or
 
 func (o *shareSetFlags) run(inv *command.Invocation, c *cobra.Command, name string) error {
 	if !command.GivesFlag(c, "skip-user-check") {
-		return cmderr.Usagef("nothing to set; give a flag such as --comment or --users")
+		return command.NothingToSet(c, "--path", "--clear")
 	}
-	if err := o.parseOptions(); err != nil {
-		return err
-	}
+	o.share, o.parameters = schema.Shares.New(o.given), schema.ShareParameters.New(o.given)
+	o.share.Options = o.parameters.Options()
 	ctx := c.Context()
 	if o.path != "" {
 		dir, err := command.LocateDirectory(inv, o.path)
@@ -83,7 +88,7 @@ func (o *shareSetFlags) run(inv *command.Invocation, c *cobra.Command, name stri
 			if o.share.Users, err = accounts.Split(ctx, typed, s.Users); err != nil {
 				return err
 			}
-			if err := o.apply(c, s); err != nil {
+			if err := o.apply(s); err != nil {
 				return err
 			}
 			change := &shareChange{inv: inv, accounts: accounts, was: &was, now: s}
@@ -122,7 +127,7 @@ func lostAccess(was, now *admin.Share) (e weakening.Effects) {
 	return e
 }
 
-func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
+func (o *shareSetFlags) apply(s *admin.Share) error {
 	for _, name := range o.clear {
 		switch option, known := admin.ShareOption(name); {
 		case known:
@@ -138,34 +143,29 @@ func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
 	if o.share.TimeMachine() {
 		s.Mode = admin.ShareDurable
 	}
-	command.SetIfGiven(c, "path", &s.Volume, o.share.Volume)
-	command.SetIfGiven(c, "path", &s.Path, o.share.Path)
-	command.SetIfGiven(c, "users", &s.Users, o.share.Users)
-	command.SetIfGiven(c, "read-only", &s.ReadOnly, o.share.ReadOnly)
-	command.SetIfGiven(c, "guest", &s.Guest, o.share.Guest)
-	command.SetIfGiven(c, "team", &s.Team, o.share.Team)
-	command.SetIfGiven(c, "hidden", &s.Hidden, o.share.Hidden)
-	command.SetIfGiven(c, "comment", &s.Comment, o.share.Comment)
-	command.SetIfGiven(c, "smb-only", &s.SMBOnly, o.share.SMBOnly)
-	command.SetIfGiven(c, "mode", &s.Mode, o.share.Mode)
-
-	return o.applyOptions(c, s)
+	if o.path != "" {
+		s.Volume, s.Path = o.share.Volume, o.share.Path
+	}
+	if schema.Shares.Apply(s, o.given); o.given.Has("users") {
+		s.Users = o.share.Users // split into names
+	}
+	return o.applyOptions(s)
 }
 
 // applyOptions changes the smb.conf parameters. Some of them store an earlier --to, --squash or
 // --encrypt, which another flag must not undo.
-func (o *shareSetFlags) applyOptions(c *cobra.Command, s *admin.Share) error {
-	options, given, rule := map[string]string{}, o.share.Options, o.rule
+func (o *shareSetFlags) applyOptions(s *admin.Share) error {
+	options, given, rule := map[string]string{}, o.share.Options, o.parameters.ShareRule
 	maps.Copy(options, s.Options)
-	o.dropReplacedOptions(c, options)
+	o.dropReplacedOptions(options)
 	switch deny := options["hosts deny"]; {
 	case deny == "ALL" && given["hosts deny"] != "":
 		return cmderr.Usagef("replacing `hosts deny = ALL` would admit all other clients; list the allowed clients with --to, or add --to ALL")
 	case deny != "" && len(rule.To) > 0 && !slices.Contains(rule.To, admin.AllAddresses):
 		return cmderr.Usagef("--to conflicts with the share's `hosts deny = %s`; to remove that, add --clear 'hosts deny'", deny)
 	}
-	if !c.Flags().Changed("squash") && given["invalid users"]+given["admin users"]+given["force user"] != "" {
-		rule.Squash = TakeSquash(options)
+	if !o.given.Has("squash") && given["invalid users"]+given["admin users"]+given["force user"] != "" {
+		rule.Squash = schema.TakeSquash(options)
 	}
 	maps.Copy(options, given)
 	if o.share.Guest && options["server smb encrypt"] == "required" {
@@ -175,25 +175,9 @@ func (o *shareSetFlags) applyOptions(c *cobra.Command, s *admin.Share) error {
 	return s.Confine(rule)
 }
 
-// TakeSquash removes what --squash has added to the parameters, and returns the value of that flag.
-func TakeSquash(options map[string]string) admin.Squash {
-	switch first, others, _ := strings.Cut(options["invalid users"], " "); {
-	case options["force user"] == "nobody":
-		delete(options, "force user")
-		return admin.SquashAll
-	case first != "root":
-		return admin.SquashNone
-	case others == "":
-		delete(options, "invalid users")
-	default:
-		options["invalid users"] = others
-	}
-	return admin.SquashRoot
-}
-
 // dropReplacedOptions removes the smb.conf parameters that stand for the given flags.
-func (o *shareSetFlags) dropReplacedOptions(c *cobra.Command, options map[string]string) {
-	given := c.Flags().Changed
+func (o *shareSetFlags) dropReplacedOptions(options map[string]string) {
+	given := o.given.Has
 	if given("to") {
 		delete(options, "hosts allow")
 		if options["hosts deny"] == "ALL" {
@@ -201,12 +185,12 @@ func (o *shareSetFlags) dropReplacedOptions(c *cobra.Command, options map[string
 		}
 	}
 	if given("squash") {
-		TakeSquash(options)
+		schema.TakeSquash(options)
 	}
 	if given("encrypt") {
 		delete(options, "server smb encrypt")
 	}
-	if given("time-machine") && !o.timeMachine {
+	if given("time-machine") && !o.parameters.TimeMachine {
 		delete(options, admin.TimeMachineOption)
 		delete(options, admin.TimeMachineSizeOption)
 	}
@@ -214,11 +198,8 @@ func (o *shareSetFlags) dropReplacedOptions(c *cobra.Command, options map[string
 
 // ShareSettings returns the settings of a share as text.
 func ShareSettings(s *admin.Share) command.SettingValues {
-	v := command.SettingValues{
-		"path": s.Source(), "users": cmp.Or(strings.Join(s.Users, ", "), "all users"), "comment": s.Comment, "mode": string(s.Mode),
-		"read-only": strconv.FormatBool(s.ReadOnly), "guest": strconv.FormatBool(s.Guest), "hidden": strconv.FormatBool(s.Hidden),
-		"smb-only": strconv.FormatBool(s.SMBOnly), "team": strconv.FormatBool(s.Team),
-	}
+	v := schema.Shares.Texts(s)
+	v["path"], v["users"] = s.Source(), cmp.Or(strings.Join(s.Users, ", "), "all users")
 	maps.Copy(v, s.Options)
 	return v
 }

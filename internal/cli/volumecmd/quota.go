@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +14,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -37,40 +38,21 @@ A quota counts file sizes as ls shows them, without replicas.`,
 		newQuotaSetCmd(inv), newQuotaGetCmd(inv), newQuotaListCmd(inv), newQuotaReportCmd(inv), newQuotaRemoveCmd(inv))
 }
 
-type quotaOptions struct {
-	bytes  string
-	inodes string
-	OwnerOptions
-}
-
-// limits reads what was given; 0 and "none" are no limit.
-func (o *quotaOptions) limits() (l client.Limits, err error) {
-	if o.bytes == "" && o.inodes == "" {
-		return l, cmderr.Usagef("nothing to set; give --bytes, --inodes or both")
+// givenLimits returns only the limits that have a flag.
+func givenLimits(given field.Changes) (l client.Limits) {
+	q := schema.Quotas.New(given)
+	if given.Has("bytes") {
+		l.Bytes = &q.Bytes
 	}
-	if o.bytes != "" {
-		n := uint64(0)
-		if o.bytes != "none" {
-			if n, err = config.ParseSize(o.bytes); err != nil {
-				return l, cmderr.Usagef("invalid --bytes: %v", err)
-			}
-		}
-		l.Bytes = &n
+	if given.Has("inodes") {
+		l.Inodes = &q.Inodes
 	}
-	if o.inodes != "" {
-		n := uint64(0)
-		if o.inodes != "none" {
-			if n, err = strconv.ParseUint(o.inodes, 10, 64); err != nil {
-				return l, cmderr.Usagef("invalid --inodes %q: must be a number, or none", o.inodes)
-			}
-		}
-		l.Inodes = &n
-	}
-	return l, nil
+	return l
 }
 
 func newQuotaSetCmd(inv *command.Invocation) *cobra.Command {
-	var o quotaOptions
+	var o OwnerOptions
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set PATH", Short: "set the quota of a directory, volume, user or group",
 		Long: `Sets the quota of a directory tree. PATH is VOLUME:/PATH or a path on a mounted
@@ -91,10 +73,10 @@ Once they are counted, usage above a limit cannot grow.
   ashlar quota set main:/ --user default --bytes 50GiB`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteQuotas(inv),
 		RunE: func(c *cobra.Command, a []string) error {
-			l, err := o.limits()
-			if err != nil {
-				return err
+			if len(given) == 0 {
+				return command.NothingToSet(c)
 			}
+			l := givenLimits(given)
 			owner, err := o.Owner(c)
 			if err != nil {
 				return err
@@ -112,8 +94,7 @@ Once they are counted, usage above a limit cannot grow.
 			})
 		},
 	}
-	c.Flags().StringVar(&o.bytes, "bytes", "", "maximum total size of the files, such as 100GiB; none or 0 is unlimited")
-	c.Flags().StringVar(&o.inodes, "inodes", "", "maximum number of files, directories and symbolic links; none or 0 is unlimited")
+	inv.AddSetFlags(c, given, schema.Quotas.Fields)
 	o.addFlags(inv, c)
 	return c
 }

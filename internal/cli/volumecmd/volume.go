@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +15,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/inuse"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -103,65 +104,18 @@ func newVolumeInfoCmd(inv *command.Invocation) *cobra.Command {
 	}
 }
 
+// volumeOptions are the flags of "volume create" and "volume set".
 type volumeOptions struct {
-	chunk   string
-	width   uint8
-	unit    string
-	pool    string
-	mode    string
-	uid     uint32
-	gid     uint32
+	given   field.Changes
 	rename  string
-	snapdir string
 	inherit bool
-	force   bool
 }
 
-func (o *volumeOptions) addPolicyFlags(c *cobra.Command) {
-	f := c.Flags()
-	f.StringVar(&o.chunk, "chunk-size", "", "size of the chunks into which files are split: a power of two from 64KiB to 64MiB"+command.CreateDefault(c, "64MiB"))
-	f.Uint8Var(&o.width, "stripe-width", 0, "number of placement groups over which a large file is striped, 1 to 8"+command.CreateDefault(c, "4"))
-	f.StringVar(&o.unit, "stripe-unit", "", "size of each piece of a stripe: a power of two from 64KiB to the chunk size"+command.CreateDefault(c, "the chunk size"))
-}
-
-// SnapdirValues lists the values of --snapdir.
-var SnapdirValues = []string{string(report.SnapdirHidden), string(report.SnapdirVisible)}
-
-func (o *volumeOptions) addSnapdirFlag(inv *command.Invocation, c *cobra.Command) {
-	c.Flags().StringVar(&o.snapdir, "snapdir", "", "whether listings show /.snapshots: hidden or visible"+command.CreateDefault(c, "hidden"))
-	inv.CompleteFlag(c, "snapdir", cobra.FixedCompletions(SnapdirValues, cobra.ShellCompDirectiveNoFileComp))
-}
-
-func (o *volumeOptions) parseSnapdir() (report.Snapdir, error) {
-	s := report.Snapdir(strings.ToLower(o.snapdir))
-	if s != "" && !s.Valid() {
-		return "", cmderr.Usagef("invalid --snapdir %q: must be hidden or visible", o.snapdir)
-	}
-	return s, nil
-}
-
-// apply lays the options over a policy and checks the result.
-func (o *volumeOptions) apply(p ashlar.Policy) (ashlar.Policy, error) {
-	follow := p.StripeUnit == p.ChunkSize
-	if o.chunk != "" {
-		n, err := config.ParseSize(o.chunk)
-		if err != nil || n > ashlar.ChunkSizeMax {
-			return p, cmderr.Usagef("invalid --chunk-size %q: must be from 64KiB to 64MiB", o.chunk)
-		}
-		p.ChunkSize = uint32(n)
-		if follow {
-			p.StripeUnit = p.ChunkSize
-		}
-	}
-	if o.unit != "" {
-		n, err := config.ParseSize(o.unit)
-		if err != nil || n > ashlar.ChunkSizeMax {
-			return p, cmderr.Usagef("invalid --stripe-unit %q: must be from 64KiB to the chunk size", o.unit)
-		}
-		p.StripeUnit = uint32(n)
-	}
-	if o.width != 0 {
-		p.StripeWidth = o.width
+// changeLayout returns a policy with the given changes, and checks it. A stripe unit that equals the chunk size follows it.
+func changeLayout(was ashlar.Policy, given field.Changes) (ashlar.Policy, error) {
+	p := schema.Volumes.Apply(&schema.Volume{ChunkSize: was.ChunkSize, StripeUnit: was.StripeUnit}, given).Policy()
+	if p.StripeWidth = cmp.Or(p.StripeWidth, was.StripeWidth); was.StripeUnit == was.ChunkSize && !given.Has("stripe-unit") {
+		p.StripeUnit = p.ChunkSize
 	}
 	if err := p.Validate(); err != nil {
 		return p, cmderr.Usagef("%v", err)
@@ -170,7 +124,7 @@ func (o *volumeOptions) apply(p ashlar.Policy) (ashlar.Policy, error) {
 }
 
 func newVolumeCreateCmd(inv *command.Invocation) *cobra.Command {
-	var o volumeOptions
+	o := volumeOptions{given: field.Changes{}}
 	c := &cobra.Command{
 		Use: "create VOLUME", Short: "create a volume",
 		Long: `Creates a volume, which is an empty file system. Its pool determines the number
@@ -183,42 +137,30 @@ and --mode to let other users write to it.
 		Args: command.Args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error { return runVolumeCreate(c.Context(), inv, o, a[0]) },
 	}
-	o.addPolicyFlags(c)
-	o.addSnapdirFlag(inv, c)
-	f := c.Flags()
-	f.StringVar(&o.pool, "pool", "", "pool that stores the volume's data (default: the pool named default)")
-	f.StringVar(&o.mode, "mode", "0755", "permissions of the root directory, in octal")
-	f.Uint32Var(&o.uid, "uid", 0, "user ID that owns the root directory")
-	f.Uint32Var(&o.gid, "gid", 0, "group ID of the root directory")
-	f.BoolVar(&o.inherit, "inherit", false, inheritHelp)
+	inv.AddCreateFlags(c, o.given, schema.Volumes.Fields)
+	c.Flags().BoolVar(&o.inherit, "inherit", false, inheritHelp)
 	return c
 }
 
-func runVolumeCreate(ctx context.Context, inv *command.Invocation, o volumeOptions, name string) error {
+func runVolumeCreate(ctx context.Context, inv *command.Invocation, o volumeOptions, name string) (err error) {
 	if !config.ValidName(name) {
 		return cmderr.Usagef("invalid volume name %q: %s", name, config.NameRule)
 	}
-	policy, err := o.apply(ashlar.DefaultPolicy)
-	if err != nil {
+	options := schema.Volumes.New(o.given).Options()
+	if !o.given.Has("pool") {
+		options.Pool = "" // the masters choose
+	}
+	if options.Policy, err = changeLayout(ashlar.DefaultPolicy, o.given); err != nil {
 		return err
 	}
-	snapdir, err := o.parseSnapdir()
-	if err != nil {
-		return err
-	}
-	var mode uint16
-	if _, err := fmt.Sscanf(o.mode, "%o", &mode); err != nil || mode&^ashlar.ModeMask != 0 {
-		return cmderr.Usagef("invalid --mode %q: must be an octal mode such as 0755", o.mode)
-	}
-	if mode == 0 { // the masters would apply their default
+	if *options.Mode == 0 { // the masters would apply their default
 		return cmderr.Usagef("cannot create a volume with --mode 0; use --mode 0700 to admit only its owner")
 	}
 	return inv.Admin(func(a *admin.Conn) error {
 		if err := o.checkName(ctx, a, name); err != nil {
 			return err
 		}
-		err := a.CreateVolume(ctx, name, admin.VolumeOptions{Pool: o.pool, Policy: policy, Mode: &mode, UID: o.uid, GID: o.gid, Snapdir: snapdir})
-		if err != nil {
+		if err := a.CreateVolume(ctx, name, options); err != nil {
 			return err
 		}
 		inv.OnUndo("volume delete", []string{name}) // which refuses a volume that has files
@@ -228,7 +170,7 @@ func runVolumeCreate(ctx context.Context, inv *command.Invocation, o volumeOptio
 }
 
 func newVolumeSetCmd(inv *command.Invocation) *cobra.Command {
-	var o volumeOptions
+	o := volumeOptions{given: field.Changes{}}
 	c := &cobra.Command{
 		Use: "set VOLUME", Short: "rename a volume or change its settings",
 		Long: `Renames a volume, or changes the settings that you give. Others stay unchanged,
@@ -244,11 +186,14 @@ when an existing file grows into further placement groups.
   ashlar volume set main --snapdir hidden
   ashlar volume set main --rename old`,
 		Args: command.Args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error { return runVolumeSet(c.Context(), inv, o, a[0]) },
+		RunE: func(c *cobra.Command, a []string) error {
+			if len(o.given) == 0 && o.rename == "" {
+				return command.NothingToSet(c, "--rename")
+			}
+			return runVolumeSet(c.Context(), inv, o, a[0])
+		},
 	}
-	o.addPolicyFlags(c)
-	o.addSnapdirFlag(inv, c)
-	c.Flags().StringVar(&o.pool, "pool", "", "pool for new files, except in directories with their own pool")
+	inv.AddSetFlags(c, o.given, schema.Volumes.Fields)
 	inv.CompleteFlag(c, "pool", inv.CompletePools)
 	c.Flags().StringVar(&o.rename, "rename", "", "new name of the volume")
 	c.Flags().BoolVar(&o.inherit, "inherit", false, "with --rename: "+inheritHelp)
@@ -256,14 +201,6 @@ when an existing file grows into further placement groups.
 }
 
 func runVolumeSet(ctx context.Context, inv *command.Invocation, o volumeOptions, name string) error {
-	layout := o.chunk != "" || o.unit != "" || o.width != 0
-	snapdir, err := o.parseSnapdir()
-	if err != nil {
-		return err
-	}
-	if !layout && o.rename == "" && snapdir == "" && o.pool == "" {
-		return cmderr.Usagef("nothing to set; give --rename, --pool, --snapdir, --chunk-size, --stripe-width or --stripe-unit")
-	}
 	if o.rename != "" && !config.ValidName(o.rename) {
 		return cmderr.Usagef("invalid volume name %q: %s", o.rename, config.NameRule)
 	}
@@ -271,13 +208,14 @@ func runVolumeSet(ctx context.Context, inv *command.Invocation, o volumeOptions,
 		if err := o.checkName(ctx, a, o.rename); err != nil {
 			return err
 		}
-		change := admin.VolumeChange{Rename: o.rename, Snapdir: snapdir, Pool: o.pool}
-		if layout {
+		given := schema.Volumes.Apply(&schema.Volume{}, o.given)
+		change := admin.VolumeChange{Rename: o.rename, Snapdir: given.Snapdir, Pool: given.Pool}
+		if o.given.Has("chunk-size", "stripe-unit", "stripe-width") {
 			v, err := a.Volume(ctx, name)
 			if err != nil {
 				return err
 			}
-			if change.Policy, err = o.apply(ashlar.Policy{ChunkSize: v.ChunkSize, StripeWidth: uint8(v.StripeWidth), StripeUnit: v.StripeUnit}); err != nil {
+			if change.Policy, err = changeLayout(new(schema.VolumeOf(&v)).Policy(), o.given); err != nil {
 				return err
 			}
 		}
@@ -285,7 +223,7 @@ func runVolumeSet(ctx context.Context, inv *command.Invocation, o volumeOptions,
 			return err
 		}
 		inv.Sayf("changed volume %s", name)
-		if o.pool != "" {
+		if change.Pool != "" {
 			inv.Sayf("existing files stay in their pools")
 		}
 		if o.rename != "" && o.rename != name {
@@ -296,7 +234,7 @@ func runVolumeSet(ctx context.Context, inv *command.Invocation, o volumeOptions,
 }
 
 func newVolumeDeleteCmd(inv *command.Invocation) *cobra.Command {
-	var o volumeOptions
+	var force bool
 	c := &cobra.Command{
 		Use: "delete VOLUME", Short: "delete a volume",
 		Long: `Deletes a volume. Without --force, it must be empty. Remove its S3 buckets
@@ -314,13 +252,13 @@ The space is freed in the background.
 		RunE: func(c *cobra.Command, a []string) error {
 			return inv.Admin(func(ad *admin.Conn) error {
 				v, _ := ad.Volume(c.Context(), a[0]) // the deletion reports a failure
-				users := volumeUsers(c.Context(), inv, ad, a[0], o.force)
+				users := volumeUsers(c.Context(), inv, ad, a[0], force)
 				if v.Inodes <= 1 && v.Snapshots == 0 { // otherwise the refusal below names them
 					if err := inv.Confirm(users); err != nil {
 						return err
 					}
 				}
-				err := ad.DeleteVolume(c.Context(), a[0], o.force)
+				err := ad.DeleteVolume(c.Context(), a[0], force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
 					what := "all its files"
 					if v.Snapshots > 0 {
@@ -348,6 +286,6 @@ The space is freed in the background.
 			})
 		},
 	}
-	c.Flags().BoolVar(&o.force, "force", false, "also delete all files and snapshots in the volume")
+	c.Flags().BoolVar(&force, "force", false, "also delete all files and snapshots in the volume")
 	return c
 }

@@ -1,20 +1,33 @@
 package volumecmd
 
 import (
+	"cmp"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 )
 
 func TestVolumePoliciesAreChecked(t *testing.T) {
-	p, err := (&volumeOptions{chunk: "4MiB", width: 8}).apply(ashlar.DefaultPolicy)
+	layout := func(flags ...string) (ashlar.Policy, error) {
+		c, given := newVolumeCreateCmd(command.NewInvocation(command.Stdio{})), field.Changes{}
+		if err := cmp.Or(c.ParseFlags(flags), command.ReadSettings(c, given)); err != nil {
+			return ashlar.Policy{}, err
+		}
+		return changeLayout(ashlar.DefaultPolicy, given)
+	}
+	p, err := layout("--chunk-size=4MiB", "--stripe-width=8")
 	if err != nil || p != (ashlar.Policy{ChunkSize: 4 << 20, StripeWidth: 8, StripeUnit: 4 << 20}) {
 		t.Errorf("%+v, %v", p, err)
 	}
-	for _, o := range []volumeOptions{{chunk: "x"}, {chunk: "8GiB"}, {unit: "3k"}, {unit: "x"}, {width: 9}, {chunk: "1MiB", unit: "2MiB"}} {
-		if _, err := o.apply(ashlar.DefaultPolicy); exit.Status(err) != exit.Usage {
-			t.Errorf("%+v: %v", o, err)
+	for _, flags := range []string{
+		"--chunk-size=x", "--chunk-size=0", "--chunk-size=8GiB", "--stripe-unit=3k", "--stripe-unit=x", "--stripe-width=9", "--chunk-size=1MiB --stripe-unit=2MiB",
+	} {
+		if _, err := layout(strings.Fields(flags)...); exit.Status(err) != exit.Usage {
+			t.Errorf("%s: %v", flags, err)
 		}
 	}
 }

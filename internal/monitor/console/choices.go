@@ -47,6 +47,7 @@ func (v *visit) offerChoices(f *form) {
 	for i := range f.Inputs {
 		in := &f.Inputs[i]
 		offer := offers[in.Name]
+		offer.Open = offer.Open || in.Suggests
 		for _, word := range in.Choices {
 			offer.Choices = append(slices.Clip(offer.Choices), Choice{Value: word})
 		}

@@ -66,6 +66,7 @@ type Field struct {
 	File     bool // it names one, which the browser sends
 	Selects  bool // it is a flag that names the object to edit
 	Choices  []string
+	Suggests bool // other values than the Choices are valid too
 	// Conditional is set if an edit form has the field only for objects that have such a setting.
 	Conditional bool
 }

@@ -92,6 +92,11 @@ func (fs Fields) flagsWithout(t Trait) Fields {
 	return slices.DeleteFunc(slices.Clone(fs), func(f *Field) bool { return f.Flag == "" || f.Has(t) })
 }
 
+// Concerns reports whether one of the rows has a new value.
+func (fs Fields) Concerns(c Changes) bool {
+	return slices.ContainsFunc(fs, func(f *Field) bool { return c[f].IsValid() })
+}
+
 // ByFlag returns the first row with a flag, or nil.
 func (fs Fields) ByFlag(flag string) *Field {
 	if i := slices.IndexFunc(fs, func(f *Field) bool { return f.Flag == flag }); i >= 0 {
