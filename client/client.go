@@ -140,8 +140,7 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	}
 	c := &Client{conf: conf}
 	c.rpc = rpc.NewClient(rpc.Identity{
-		Features: wire.FeatureSnapshots,
-		Cluster:  conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.Ring, Incarnation: adminconn.NewIncarnation(),
+		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.Ring, Incarnation: adminconn.NewIncarnation(),
 		Command: wire.Clip(conf.Command, wire.EventTextMax),
 	}, rpc.ClientOptions{Local: conf.Local, Clock: conf.Clock, Logger: conf.Logger, Dial: conf.Dial})
 	conn, err := masterconn.Dial(ctx, masterconn.Config{

@@ -5,15 +5,11 @@ import (
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestOnlyAMigrationTakesAnImageFromALiveOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, ctx := newMastering(t), t.Context()
-		key.StoreNumber(&m.mem, key.Capability(), uint64(wire.CapabilityImageWriters))
-		m.mem.Commit()
 		a, _ := m.client()
 		b, session := m.client()
 		info, err := a.CreateImage(ctx, "vm", CreateImage{Size: 1 << 20})

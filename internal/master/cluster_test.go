@@ -119,7 +119,7 @@ func (c *cluster) start(p Peer) *testMaster {
 	c.net.mu.Lock()
 	c.net.names[p.Addr] = p.Name
 	c.net.mu.Unlock()
-	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: p.Name, Incarnation: 1, Secret: testSecret, Features: wire.FeatureSnapshots}
+	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: p.Name, Incarnation: 1, Secret: testSecret}
 	n := &testMaster{
 		name: p.Name, server: rpc.NewServer(id, rpc.ServerOptions{}), client: rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.dialer(p.Name)}),
 		served: make(chan error, 1),

@@ -135,7 +135,7 @@ func (m *Master) pollClocks() {
 	}
 }
 
-// sampleClocks asks all other masters at once. A master before 0.7.0 replies with an error.
+// sampleClocks asks all other masters at once.
 func (m *Master) sampleClocks() {
 	members := m.members.Load()
 	if members == nil {

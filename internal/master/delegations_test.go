@@ -1,7 +1,6 @@
 package master
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -9,16 +8,15 @@ import (
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const delegationKey = 4
 
 // recalls returns the next recalls of a gateway.
-func (h *hosted) recalls(off bool) (r wire.DelegationRecalls) {
+func (h *hosted) recalls() (r wire.DelegationRecalls) {
 	h.c.t.Helper()
-	h.c.do(h.conn, &wire.WatchDelegations{Gateways: "nfs ", Off: off}, &r)
+	h.c.do(h.conn, &wire.WatchDelegations{}, &r)
 	return r
 }
 
@@ -36,7 +34,6 @@ func (c *cluster) delegatedFile() (h *hosted, dir, ino ashlar.Inode) {
 	c.do(conn, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile}, &f)
 	h = c.take(conn, "reader", false)
 	h.do(putNotes(wire.Note{Value: []byte("identity")}), nil)
-	h.recalls(true) // it returns at once, because the leader disagrees
 	eventually(c.t, "the file is delegated", func() bool { return h.delegate(f.Attr.Inode) == nil })
 	return h, dir, f.Attr.Inode
 }
@@ -52,7 +49,7 @@ func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
 		ctx, removed := c.ctx(), make(chan error, 1)
 		go func() { removed <- other.Do(ctx, root, &wire.Remove{Parent: dir, Name: "f"}, nil) }()
 		want := wire.Delegation{Tenant: h.turn.ID, Key: delegationKey}
-		eventually(t, "it is recalled", func() bool { return slices.Contains(h.recalls(false).List, want) })
+		eventually(t, "it is recalled", func() bool { return slices.Contains(h.recalls().List, want) })
 
 		for range 1100 { // more than a session may be ahead of its oldest operation
 			if err := other.Do(ctx, root, &wire.Remove{Parent: dir, Name: "absent"}, nil); !errors.Is(err, ashlar.NotExist) {
@@ -66,36 +63,6 @@ func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
 		h.do(putNotes(wire.Note{Key: delegationKey}), nil)
 		if err := <-removed; err != nil {
 			t.Error(err)
-		}
-	})
-}
-
-func TestAnOlderGatewayStopsDelegationsAndDoesNotInheritThemSilently(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.startAll()
-		h, dir, _ := c.delegatedFile()
-		old := c.dial("nfs old")
-		eventually(t, "all are recalled", func() bool { return h.recalls(false).Off })
-		var g wire.Entry
-		c.do(old, &wire.Make{Parent: dir, Name: "g", Type: ashlar.TypeFile}, &g)
-		if err := h.delegate(g.Attr.Inode); !errors.Is(err, ashlar.Busy) {
-			t.Errorf("a delegation beside an older gateway: %v", err)
-		}
-
-		knows := func(ctx context.Context, conn *masterconn.Conn) bool {
-			var notes wire.Notes
-			if err := conn.Do(ctx, root, &wire.GetNotes{}, &notes); err != nil {
-				t.Fatal(err)
-			}
-			return notes.List[0].Key == 0
-		}
-		if !knows(h.ctx, h.conn) {
-			t.Fatal("the client has no identity")
-		}
-		h.do(&wire.LeaveTenant{}, nil)
-		if next := c.take(old, "reader", false); knows(next.ctx, old) {
-			t.Error("the older gateway recognizes a client that holds a delegation")
 		}
 	})
 }

@@ -262,7 +262,7 @@ func (c *cluster) status() *wire.Status {
 	c.t.Helper()
 	l := masterconn.NewLeader(c.observer, c.addrs(), clock.Real, testLogger("status"))
 	var r wire.StatusReply
-	if err := l.Call(c.ctx(), &wire.GetStatus{}, &r); err != nil {
+	if err := l.Call(c.ctx(), &wire.GetStatusPage{Limit: wire.StatusPageMax}, &r); err != nil {
 		c.t.Fatal(err)
 	}
 	s, err := r.Get()

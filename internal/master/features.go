@@ -60,10 +60,10 @@ func newFeatures(l *lead) *features {
 		buckets:  bucket.New(l),
 		events:   eventlog.New(l),
 		keyUses:  keydetails.New(l, cfg.Ring, cfg.Server.Peers),
-		nfs:      nfs.New(l, gatewaySessions{l}),
+		nfs:      nfs.New(l),
 		reclaim:  reclaim.New(archive.ForCleanup()),
 		records:  records.New(l),
-		releases: releases.New(l, m.memberNames),
+		releases: releases.New(l, m.memberNames, cfg.Server.Peers),
 		slow:     slow.New(l),
 		tiers:    tier.New(l),
 	}

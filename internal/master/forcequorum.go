@@ -104,7 +104,7 @@ func (m *Master) checkQuorumLost(ctx context.Context, own *wire.Membership) erro
 	})
 	for i, mem := range own.Masters {
 		s := states[i]
-		intact := s != nil && (s.Member == mem.ID || s.Member == unknownMember) && !s.Damaged
+		intact := s != nil && s.Member == mem.ID && !s.Damaged
 		if !mem.Learner {
 			voters++
 			if intact {

@@ -61,14 +61,12 @@ func (l *lead) coreOperations() []leader.Operation {
 		{Request: &wire.SessionHello{}, Serve: l.sessionHello},
 		{Request: &wire.SessionClose{}, Serve: l.sessionClose},
 		{Request: &wire.Operation{}, Serve: l.operation},
-		{Request: &wire.WatchLeases{}, Serve: l.watchLeases},
 		{Request: &wire.WatchRecalls{}, Serve: l.watchRecalls},
 		leader.Anywhere(&wire.GetGroups{}, l.getGroups),
 
 		// Chunkservers.
 		{Request: &wire.Register{}, Serve: l.register, NodesOnly: true},
-		{Request: &wire.ExchangePositions{}, Serve: l.checkPositions, NodesOnly: true},
-		{Request: &wire.CheckPositions{}, Serve: l.checkPositions, NodesOnly: true},
+		{Request: &wire.ExchangePositions{}, Serve: l.exchangePositions, NodesOnly: true},
 		{Request: &wire.CheckDisks{}, Serve: l.checkDisks, NodesOnly: true},
 		{Request: &wire.ServerRenew{}, Serve: l.serverRenew, NodesOnly: true},
 		{Request: &wire.Watch{}, Serve: l.watch, NodesOnly: true},
@@ -86,7 +84,6 @@ func (l *lead) coreOperations() []leader.Operation {
 		{Request: &wire.ReportMissingFiles{}, Serve: l.reportMissingFiles, NodesOnly: true},
 
 		// Administrators.
-		leader.Anywhere(&wire.GetStatus{}, l.serveStatus),
 		leader.Anywhere(&wire.GetStatusPage{}, l.serveStatus),
 		leader.Anywhere(&wire.Explain{}, l.explain),
 		leader.Anywhere(&wire.ListLocks{}, l.listLocks),

@@ -9,7 +9,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/feature/nfs"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -99,32 +98,18 @@ func TestARequestThatAlreadyWaitsGetsTheLockOfATenantThatLapses(t *testing.T) {
 	})
 }
 
-func TestOldAndInvalidLapsesAreSwept(t *testing.T) {
+func TestALapsedClientIsRemovedAfterADay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		conn := c.dial("host")
-		ino := c.makeVolume(conn)
-		old, retaken := c.take(conn, "old", false), c.take(conn, "retaken", false)
-		earlier := retaken.turn
-		retaken = c.take(conn, "retaken", false)
-		retaken.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
-		l := c.leader().master.lead.Load()
-		if err := l.Change(c.ctx(), func(tx meta.Tx, env *meta.Env) (string, error) {
+		old, recent := c.take(conn, "old", false), c.take(conn, "recent", false)
+		c.change(func(tx meta.Tx, env *meta.Env) error {
 			t, now := meta.Tenants(tx), env.Timestamp()
-			return "lapses", errors.Join(t.Lapse(old.turn, now-int64(24*time.Hour)-1), t.Lapse(earlier, now)) // as a leader before 0.8.0 leaves it
-		}); err != nil {
-			t.Fatal(err)
-		}
-		if c.set(conn, whole(ino, wire.Shared)) {
-			t.Fatal("the lapse of an earlier turn cost a tenant its lock")
-		}
+			return errors.Join(t.Lapse(old.turn, now-int64(24*time.Hour)-1), t.Lapse(recent.turn, now))
+		})
 		advance(nfs.SweepEvery + time.Second)
-		var left bool
-		if err := l.Read(func(tx meta.Tx) error { _, left = tx.Get(key.Lapse(earlier.ID)); return nil }); err != nil || left {
-			t.Errorf("the invalid lapse is still there: %v", err)
-		}
-		if old.comesBack() || !retaken.comesBack() {
+		if old.comesBack() || !recent.comesBack() {
 			t.Error("the sweep removed the wrong tenant")
 		}
 	})

@@ -44,9 +44,8 @@ func TestUpgradedMastersCreateManyGroupsAndListThemInPages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		whole := c.status() // as earlier releases ask
-		if len(paged.Groups) != groups || len(whole.Groups) != groups || paged.Groups[groups-1].ID != whole.Groups[groups-1].ID {
-			t.Errorf("the pages have %d groups, and the whole status %d", len(paged.Groups), len(whole.Groups))
+		if len(paged.Groups) != groups || paged.Groups[groups-1].ID != groups {
+			t.Errorf("the pages have %d groups, want %d", len(paged.Groups), groups)
 		}
 		if err := leader.Call(c.ctx(), &wire.GetGroups{}, &wire.GroupsReply{}); ashlar.KindOf(err) != ashlar.TooBig {
 			t.Errorf("asking for all groups at once: %v", err)

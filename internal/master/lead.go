@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/feature/releases"
 	"github.com/ashlarfs/ashlar/internal/master/feature/volume"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
@@ -25,8 +24,7 @@ type lead struct {
 	term uint64
 	over overlay
 
-	record   termRecord
-	previous uint64 // term of the last log entry before this term
+	record termRecord
 
 	info     *leader.Term
 	wakeups  leader.Wakeups
@@ -92,9 +90,9 @@ type lead struct {
 }
 
 // newLead constructs the core and the features of a term. The caller must load and start it, or cancel it.
-func newLead(m *Master, term, previous uint64) *lead {
+func newLead(m *Master, term uint64) *lead {
 	l := &lead{
-		m: m, term: term, previous: previous, done: m.store.Applied(),
+		m: m, term: term, done: m.store.Applied(),
 		queue: make(chan *request, queueMax), wake: make(chan struct{}, 1), voids: make(chan struct{}, 1),
 		sessions: map[ashlar.SessionID]*clientSession{}, servers: map[ashlar.NodeID]*server{}, figures: map[wire.UUID]figures{}, restarts: restarts{},
 		fencesMax: wire.FencesMax, ended: map[ashlar.SessionID]bool{}, outgrown: make(chan ashlar.Inode, outgrownMax), leases: lease.New(term),
@@ -111,10 +109,6 @@ func newLead(m *Master, term, previous uint64) *lead {
 	l.leases.OnExclusiveEnd = l.preconditions.Changes.NoteWriter
 	l.failureProven, l.nodesChanged = l.wakeups.Failure.Subscribe(), l.wakeups.Placement.Subscribe()
 	l.queue <- newRequest(l.announce)
-	l.queue <- newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
-		note, err := releases.Migrate(tx, env) // before any other change. After an error, a task retries and reports it
-		return nil, note, err
-	})
 
 	l.info = &leader.Term{
 		Context: l.ctx, Number: term, Leader: m.cfg.Name, Cluster: m.cfg.Cluster, History: 1, Began: m.clk.Now(),
@@ -124,7 +118,7 @@ func newLead(m *Master, term, previous uint64) *lead {
 	f := newFeatures(l)
 	l.features, l.table = f, newTable(f.all)
 	l.baseEnv = meta.Env{
-		Term: term, Outgrown: l.noteOutgrown, Cluster: l.table.apply, Placer: f.space, Space: f.space, Spreader: f.space,
+		Outgrown: l.noteOutgrown, Cluster: l.table.apply, Placer: f.space, Space: f.space, Spreader: f.space,
 		Quotas: volume.QuotaLog{Term: l.info}, TrashRetention: int64(f.trash.Retention()),
 		Summarize: f.buckets.RequestSummaries, StepsMax: m.cfg.BucketStepsMax,
 	}
@@ -161,9 +155,18 @@ func (l *lead) load(tx meta.Tx) error {
 	return l.loadSessions(tx)
 }
 
+// start begins the term. Metadata of an earlier release is converted before any other work starts.
 func (l *lead) start() {
-	l.wakeups.Failure.Notify() // a process may have exited while this master was a follower
 	l.wg.Go(l.evaluate)
+	l.wg.Go(func() {
+		if l.features.releases.Convert(l.ctx) == nil {
+			l.startWork()
+		}
+	})
+}
+
+func (l *lead) startWork() {
+	l.wakeups.Failure.Notify() // a process may have exited while this master was a follower
 	l.wg.Go(l.detectFailures)
 	l.wg.Go(l.completeFences)
 	for _, f := range l.features.all {

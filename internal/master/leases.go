@@ -19,7 +19,7 @@ import (
 const delegateWait = 250 * time.Millisecond
 
 // raiseLeases serves wire.RaiseLeases.
-func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases, by *rpc.Peer) (wire.Message, error) {
+func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases) (wire.Message, error) {
 	r := &wire.RaiseLeasesReply{}
 	// The lease on a file that is locked after this read is recalled first, so its holder ignores the reply.
 	writeOnce, err := l.writeOnceAmong(m.Inodes)
@@ -28,7 +28,7 @@ func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.Raise
 	}
 	inos := slices.DeleteFunc(slices.Clone(m.Inodes), func(ino ashlar.Inode) bool { return writeOnce[ino] })
 	return l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
-		inos = l.leasing.Raisable(tx, inos, by.Features&wire.FeatureSnapshots != 0) // in the evaluator, which also grants delegations
+		inos = l.leasing.Raisable(tx, inos) // in the evaluator, which also grants delegations
 		return r, "", l.admitted(o, func() {
 			r.Inodes = slices.DeleteFunc(inos, func(ino ashlar.Inode) bool { return !l.leases.Raise(o.Session, ino) })
 		})
@@ -138,11 +138,6 @@ func (l *lead) inheritLeases(ctx context.Context, o *wire.Operation, m *wire.Inh
 			return nil, err
 		}
 	}
-}
-
-// watchLeases serves wire.WatchLeases.
-func (l *lead) watchLeases(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.recalls(ctx, r.Msg.(*wire.WatchLeases))
 }
 
 // watchRecalls serves wire.WatchRecalls.

@@ -159,7 +159,7 @@ func (a *machine) LeaderChanged(now consensus.Leadership) {
 	if !now.Self || m.lead.Load() != nil || m.ctx.Err() != nil {
 		return
 	}
-	l := newLead(m, now.Term, now.Previous)
+	l := newLead(m, now.Term)
 	if err := m.Read(l.loadFeatures); err != nil {
 		l.cancel()
 		m.handOn(err)

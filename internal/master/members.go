@@ -79,9 +79,6 @@ func (m *Master) firstMembers() []consensus.Member {
 	return out
 }
 
-// initialCapability is active in a new cluster. The simulation lowers it to test unfinished upgrades.
-const initialCapability = int(wire.LatestCapability)
-
 // initCluster writes the first records of a new cluster.
 func (l *lead) initCluster() error {
 	if c, err := leader.Query(l, meta.LoadCluster); err != nil || c != nil {
@@ -97,9 +94,7 @@ func (l *lead) initCluster() error {
 			return "", err
 		}
 		meta.InitCluster(tx, &meta.Cluster{ID: l.m.cfg.Cluster, History: 1, Created: env.Now})
-		if _, err := upgrade.Activate(tx, wire.Capability(initialCapability), nil); err != nil {
-			return "", err
-		}
+		upgrade.InitCluster(tx)
 		key.StoreMark(tx, key.RetireSecret())
 		return "new cluster", placement.CreateDefaultPool(tx, replicas, chosen)
 	})

@@ -53,7 +53,7 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 	case *wire.InheritLeases:
 		return l.inheritLeases(ctx, o, body)
 	case *wire.RaiseLeases:
-		return l.raiseLeases(ctx, o, body, r.Peer)
+		return l.raiseLeases(ctx, o, body)
 	case *wire.WatchLock:
 		return l.waitLock(ctx, o, body.ID)
 	case *wire.WaitName:

@@ -51,10 +51,6 @@ func (l *lead) permit(r *rpc.Request) error {
 	h := &r.Peer.Holder
 	if o, ok := r.Msg.(*wire.Operation); ok {
 		o.Client = r.Peer.Incarnation
-		o.SplitsJournals = r.Peer.Features&wire.FeatureSnapshots != 0
-		o.OldImageWriter = r.Peer.Build.Capability < wire.CapabilityImageWriters
-		o.OldSnapshotReader = r.Peer.Build.Capability < wire.CapabilityBucketSnapshots
-		o.OldCloser = r.Peer.Features&wire.FeatureSnapshots == 0 // the oldest feature that implies wire.CommitClosed
 	}
 	if err := l.ownSession(sessionKey(h), r.Msg); err != nil || h.Administers() {
 		return err
@@ -94,8 +90,6 @@ func (l *lead) ownSession(key wire.KeyID, m wire.Message) error {
 	case *wire.SessionHello:
 		return l.owns(key, m.Session)
 	case *wire.SessionClose:
-		return l.owns(key, m.Session)
-	case *wire.WatchLeases:
 		return l.owns(key, m.Session)
 	case *wire.WatchRecalls:
 		return l.owns(key, m.Session)

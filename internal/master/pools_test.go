@@ -13,8 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/feature/space"
 	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
-	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -123,7 +121,7 @@ func TestAPoolOfADirectoryIsDeletedAfterItsFiles(t *testing.T) {
 				t.Fatalf("got %v, want a refusal with %q", err, reason)
 			}
 			if err := c.conn.Do(c.ctx(), root, &wire.DeletePool{Name: "other"}, nil); !errors.Is(err, ashlar.Busy) {
-				t.Fatalf("the request of an older release returns %v", err)
+				t.Fatalf("DeletePool without ReleasePool returns %v", err)
 			}
 		}
 		began := time.Now()
@@ -140,46 +138,5 @@ func TestAPoolOfADirectoryIsDeletedAfterItsFiles(t *testing.T) {
 		if err := conn.DeletePool(c.ctx(), "other"); err != nil {
 			t.Fatal(err)
 		}
-	})
-}
-
-func TestNoPoolIsAssignedWhileANodeIsOutdated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTwoPools(t)
-		c.do(c.conn, put("gateway/old", 0), &wire.DocumentsReply{})
-		c.change(func(tx meta.Tx, _ *meta.Env) error {
-			tx.Delete(key.Capability())
-			return nil
-		})
-		if err := c.conn.Do(c.ctx(), root, &wire.AssignPool{Inode: c.dir, Pool: "other"}, nil); !errors.Is(err, ashlar.Version) {
-			t.Errorf("got %v, want a refusal", err)
-		}
-	})
-}
-
-func TestARefusedAssignmentDoesNotFinishTheUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTwoPools(t)
-		c.change(func(tx meta.Tx, _ *meta.Env) error {
-			tx.Delete(key.Capability())
-			return nil
-		})
-		wantActive := func(when string, want wire.Capability) {
-			t.Helper()
-			var active wire.Capability
-			c.change(func(tx meta.Tx, _ *meta.Env) (err error) {
-				active, err = key.ActiveCapability(tx)
-				return err
-			})
-			if active != want {
-				t.Errorf("%s, the active capability is %d, want %d", when, active, want)
-			}
-		}
-		if err := c.conn.Do(c.ctx(), root, &wire.AssignPool{Inode: c.dir, Pool: "mistyped"}, nil); !errors.Is(err, ashlar.NotExist) {
-			t.Errorf("got %v, want a refusal of the pool's name", err)
-		}
-		wantActive("after the refusal", 0)
-		c.do(c.conn, &wire.AssignPool{Inode: c.dir, Pool: "other"}, nil)
-		wantActive("after the assignment", wire.CapabilityDirectoryPools)
 	})
 }

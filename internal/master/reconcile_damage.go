@@ -61,9 +61,6 @@ func (r *reconciliation) lastChange(ctx context.Context, g *placement.GroupSourc
 	}
 	var reply wire.ContentEpoch
 	err := r.ask(ctx, r.replicaOn(g.ID, g.Disk).node, &wire.GetContentEpoch{Disk: g.Disk, Group: g.ID, Chunk: k}, &reply)
-	if ashlar.KindOf(err) == ashlar.Unsupported {
-		return 0, nil
-	}
 	return reply.Epoch, err
 }
 
@@ -71,9 +68,6 @@ func (r *reconciliation) lastChange(ctx context.Context, g *placement.GroupSourc
 func (r *reconciliation) rebuiltGroups(ctx context.Context, n *reachedNode, disk wire.UUID) ([]ashlar.PGID, error) {
 	var reply wire.RebuiltGroups
 	err := r.ask(ctx, n, &wire.ListRebuiltGroups{Disk: disk}, &reply)
-	if ashlar.KindOf(err) == ashlar.Unsupported {
-		return nil, nil
-	}
 	return reply.Groups, err
 }
 

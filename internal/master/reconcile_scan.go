@@ -171,12 +171,10 @@ func (r *reconciliation) contentEnd(ctx context.Context, g *placement.GroupSourc
 			continue
 		}
 		var reply wire.ContentEnd
-		switch err := r.ask(ctx, p.node, &wire.GetContentEnd{Disk: p.disk.UUID, Group: g.ID, Chunk: c.ChunkKey}, &reply); {
-		case ashlar.KindOf(err) == ashlar.Unsupported: // a node before 0.12.0 knows only the stored end
-			reply.End = c.End
-		case err != nil:
+		if err := r.ask(ctx, p.node, &wire.GetContentEnd{Disk: p.disk.UUID, Group: g.ID, Chunk: c.ChunkKey}, &reply); err != nil {
 			return 0, err
-		case r.report.Exact && reply.Modified != 0 && reply.Modified < r.asOf-int64(p.node.lag+reconcile.CommitDelay):
+		}
+		if r.report.Exact && reply.Modified != 0 && reply.Modified < r.asOf-int64(p.node.lag+reconcile.CommitDelay) {
 			return 0, nil
 		}
 		end, readable = max(end, reply.End), readable || reply.Modified != 0

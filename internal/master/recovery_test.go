@@ -76,7 +76,7 @@ func TestTwoDamagedStoresAreRebuiltFromTheThird(t *testing.T) {
 		c.ok(errors.Join(c.running[leader].Scrub(), c.running[stopped].Scrub()))
 		c.wantDirs("first")
 		var reply wire.StatusReply
-		c.ok(c.conn.Leader().Call(c.ctx(), &wire.GetStatus{}, &reply))
+		c.ok(c.conn.Leader().Call(c.ctx(), &wire.GetStatusPage{Limit: wire.StatusPageMax}, &reply))
 		st, err := reply.Get()
 		c.ok(err)
 		if !slices.ContainsFunc(st.Problems, func(p wire.Risk) bool {
@@ -198,8 +198,8 @@ func TestALateDiskStopsRestoredMastersAndNoInodeIsReused(t *testing.T) {
 				t.Errorf("inode %d was issued twice", lost)
 			}
 		}
-		q := &wire.CheckPositions{DiskPositions: *late.positions()}
-		if err := late.client.Call(c.ctx(), c.peer("m1").Addr, q, &wire.PositionReply{}); !errors.Is(err, ashlar.Fenced) {
+		q := &wire.ExchangePositions{DiskPositions: *late.positions()}
+		if err := late.client.Call(c.ctx(), c.peer("m1").Addr, q, &wire.LeaderPositions{}); !errors.Is(err, ashlar.Fenced) {
 			t.Fatalf("a position of the lost history: %v", err)
 		}
 		c.awaitProblem("m1", wire.RiskMastersBehind, "node d2")

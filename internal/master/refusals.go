@@ -75,7 +75,7 @@ func (l *lead) refusalOf(tx meta.Tx, v *placement.View, node string, in *wire.Of
 			fmt.Sprintf("to save the disk's files or to reuse the disk, see %s; to close the disk and end this warning: ashlar disk remove %d", lostDiskPage, removed.Disk), nil
 	case removed != nil:
 		return "it was removed from the cluster",
-			"the node closes the disk automatically; if the node is older than 0.13.0, delete the disk from its ashlar.toml and restart it", nil
+			"the node closes the disk automatically", nil
 	case d == nil && in.Chunks > 0:
 		return unknown + "it was removed or given up as lost",
 			"delete the disk from the node's ashlar.toml and restart the node, or stop the node if it has no other disk; " +

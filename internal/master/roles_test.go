@@ -280,10 +280,10 @@ func (d *diskNode) positions() *wire.DiskPositions {
 }
 
 func (d *diskNode) exchange(ctx context.Context) error {
-	var r wire.PositionReply
-	err := d.leader.Call(ctx, &wire.CheckPositions{DiskPositions: *d.positions()}, &r)
+	var r wire.LeaderPositions
+	err := d.leader.Call(ctx, &wire.ExchangePositions{DiskPositions: *d.positions()}, &r)
 	if err == nil {
-		d.position.Store(&r.Position)
+		d.position.Store(&r.Current)
 	}
 	return err
 }

@@ -101,5 +101,5 @@ func (m *Master) watchStore(node *consensus.Node, damagedAtStart bool) {
 
 // canDonate tells whether a master can send a checkpoint.
 func canDonate(st *wire.MasterState) bool {
-	return st != nil && st.Member != 0 && st.Member != unknownMember && !st.Damaged
+	return st != nil && st.Member != 0 && !st.Damaged
 }

@@ -92,9 +92,6 @@ func TestASealSyncsEveryReplicaOrSaysWhyItCannot(t *testing.T) {
 		fails(ashlar.NotReady, "may have lost unsynced writes")
 		both(&wire.SealGroups{}, nil)
 
-		s2.handle((&wire.SyncReplicas{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return nil, ashlar.Unsupported })
-		fails(ashlar.Unsupported, "node s2 runs a release before 0.10.0")
-
 		s2.stop()
 		if err := sealPool(); err != nil {
 			t.Errorf("the seal fails with one node down: %v", err)

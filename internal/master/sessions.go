@@ -38,7 +38,6 @@ type clientSession struct {
 	ticketKey   []byte       // the grant key that has signed that one
 	expires     int64        // when that one does, in operation time
 	mayReturn   bool         // its client keeps files open across a lost session, and has not closed it
-	recalls     bool         // it has asked this leader for recalls of NFS delegations
 	losing      bool         // it is lost, or about to be: nothing of it is taken
 	fence       uint64       // revision, once the loss is logged
 }

@@ -7,9 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
-	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -52,10 +50,6 @@ func TestASnapshotWaitsForWritersAndThenFreezesTheirFiles(t *testing.T) {
 			t.Fatalf("the snapshot has %d bytes in layer %d", past.Attr.Size, past.Object.Layer)
 		}
 		writer.ask(wire.LeaseShared, &wire.Open{Inode: ino, Write: true})
-		var raised wire.RaiseLeasesReply
-		if c.do(writer.Conn, &wire.RaiseLeases{Inodes: []ashlar.Inode{ino}}, &raised); len(raised.Inodes) > 0 {
-			t.Fatal("a client of an earlier release may write to the snapshot's layer")
-		}
 
 		var live wire.Entry
 		acquiring := c.begin(writer.Conn, &wire.AcquireLease{Inode: ino, Mode: wire.LeaseExclusive}, &live)
@@ -113,30 +107,5 @@ func TestTemporaryAndUnfinishedSnapshotsAreDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.awaitNoSnapshots(v.ID)
-	})
-}
-
-func TestAMasterThatIsDownPreventsTheFirstSnapshotOnlyDuringAnUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.startAll()
-		c.fakeServer("s1", 1, 1)
-		c.stop(c.leader().name)
-		admin, v := c.dial("admin"), new(wire.VolumeReply)
-		c.do(admin, &wire.SetVolume{Name: "v"}, v)
-		c.change(func(tx meta.Tx, _ *meta.Env) error {
-			tx.Delete(key.Capability())
-			tx.Delete(key.SnapshotSupport())
-			return nil
-		})
-		create := &wire.CreateSnapshot{Volume: v.ID}
-		if err := admin.Do(c.ctx(), root, create, &wire.VolumeSnapshot{}); !errors.Is(err, ashlar.Unsupported) {
-			t.Fatalf("during an upgrade: got %v, want Unsupported", err)
-		}
-		c.change(func(tx meta.Tx, _ *meta.Env) error {
-			_, err := upgrade.Activate(tx, wire.LatestCapability, nil)
-			return err
-		})
-		c.do(admin, create, &wire.VolumeSnapshot{})
 	})
 }

@@ -18,12 +18,10 @@ import (
 
 // This file collects the core's facts for package status.
 
-// serveStatus serves wire.GetStatus and wire.GetStatusPage.
+// serveStatus serves wire.GetStatusPage.
 func (l *lead) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	page := &wire.GetStatusPage{Limit: placement.GroupsMax}
-	if q, ok := r.Msg.(*wire.GetStatusPage); ok {
-		page = &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
-	}
+	q := r.Msg.(*wire.GetStatusPage)
+	page := &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
 	reply, err := l.getStatus(ctx, page, r.Peer.Holder.Administers())
 	if errors.Is(err, ashlar.Corrupt) && l.m.recovery.damage() != nil {
 		err = ashlar.E("status", ashlar.NotReady, "", err) // the client then asks each master about itself

@@ -104,7 +104,7 @@ func (s *survey) round(ctx context.Context) (*consensus.Limit, error) {
 	absentNodes, enough := s.askChunkservers(ctx, view)
 	err = m.Read(func(tx meta.Tx) error {
 		if _, inUse := tx.Get(key.Positions()); !inUse {
-			absentNodes, enough = nil, true // the chunkservers are of an earlier release
+			absentNodes, enough = nil, true // no disk has recorded a position yet
 		}
 		var restored placement.Restore
 		ok, err := key.Load(tx, key.Restore(), &restored)
@@ -274,24 +274,14 @@ func askEach[T, R any](ctx context.Context, targets []T, ask func(context.Contex
 // masterState asks a master about itself. It returns nil without a response.
 func (c *Config) masterState(ctx context.Context, addr string) *wire.MasterState {
 	st := new(wire.MasterState)
-	err := c.RPC.Call(ctx, addr, &wire.GetMasterState{Name: c.Name}, st)
-	if ashlar.KindOf(err) == ashlar.Unsupported {
-		// An earlier release reports only its term, and cannot send a checkpoint on request.
-		var r wire.FindLeaderReply
-		err = c.RPC.Call(ctx, addr, &wire.FindLeader{}, &r)
-		st = &wire.MasterState{Member: unknownMember, Term: r.Term, Current: r.Leader != ""}
-	}
-	if err != nil {
+	if c.RPC.Call(ctx, addr, &wire.GetMasterState{Name: c.Name}, st) != nil {
 		return nil
 	}
 	return st
 }
 
-// unknownMember stands for the id of a master of an earlier release.
-const unknownMember = 1 << 63
-
 // diskPositions asks a node for the positions on its disks. It returns nil
-// without a response, and an empty reply for a node that records none.
+// without a response, and an empty reply for a node without the chunkserver role.
 func (c *Config) diskPositions(ctx context.Context, addr string) *wire.DiskPositions {
 	reply := new(wire.DiskPositions)
 	err := c.RPC.Call(ctx, addr, &wire.GetDiskPositions{}, reply)

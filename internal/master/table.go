@@ -8,7 +8,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/audit"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -58,9 +57,6 @@ func (l *lead) serveAlone(ctx context.Context, r *rpc.Request) (wire.Message, er
 
 // serveInSession serves a session's operation that has a row in the table.
 func (l *lead) serveInSession(ctx context.Context, op *leader.Operation, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
-	if err := l.validateBeforeActivation(ctx, op, o); err != nil {
-		return nil, err
-	}
 	if err := l.requireCapability(ctx, op, by, o.Body); err != nil {
 		return nil, err
 	}
@@ -68,22 +64,6 @@ func (l *lead) serveInSession(ctx context.Context, op *leader.Operation, by *rpc
 		return op.InSession(ctx, by, o)
 	}
 	return l.Evaluate(ctx, by, o, nil)
-}
-
-// validateBeforeActivation calls op.Validate if the request would activate a capability. Such a request has
-// not succeeded before, so the refusal hides no stored result (I-3).
-func (l *lead) validateBeforeActivation(ctx context.Context, op *leader.Operation, o *wire.Operation) error {
-	if op.Validate == nil {
-		return nil
-	}
-	_, err := leader.QueryConfirmed(ctx, l, func(tx meta.Tx) (wire.Capability, error) {
-		active, err := key.ActiveCapability(tx)
-		if err == nil && active < op.Needs(o.Body) {
-			err = op.Validate(tx, o)
-		}
-		return active, err
-	})
-	return err
 }
 
 func (l *lead) requireCapability(ctx context.Context, op *leader.Operation, by *rpc.Peer, request wire.Message) error {

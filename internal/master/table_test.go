@@ -49,28 +49,6 @@ func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {
 	})
 }
 
-func TestAnOperationIsRefusedWhileANodeLacksItsCapability(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.startAll()
-		conn, gateway := c.dial("admin"), new(wire.DocumentsReply)
-		c.do(conn, put("gateway/old", 0), gateway)
-		c.change(func(tx meta.Tx, _ *meta.Env) error {
-			tx.Delete(key.Capability())
-			return nil
-		})
-		err := conn.Do(c.ctx(), root, put(wire.RetentionDocument, 0), &wire.DocumentsReply{})
-		if !errors.Is(err, ashlar.Version) || !strings.Contains(err.Error(), "old (release unknown)") {
-			t.Fatalf("got %v, want a refusal that names the node", err)
-		}
-		c.do(conn, &wire.PutDocuments{Documents: []wire.Document{{Name: "gateway/old", Version: gateway.Revision, Delete: true}}}, gateway)
-		c.do(conn, put(wire.RetentionDocument, 0), &wire.DocumentsReply{})
-		if active, err := leader.Query(c.leader().master, key.ActiveCapability); err != nil || active != wire.CapabilityS3Rights {
-			t.Errorf("capability %v is active: %v", active, err)
-		}
-	})
-}
-
 func TestATaskThatKeepsFailingIsAHealthProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var failing atomic.Bool

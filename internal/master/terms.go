@@ -10,7 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -49,9 +48,6 @@ func (l *lead) beginTerm(tx meta.Tx) error {
 		return nil
 	}
 	key.Store(tx, key.Term(l.term), &l.record)
-	if err := lock.BeginTerm(tx, l.term, l.previous); err != nil {
-		return err
-	}
 	if _, ok := tx.Get(key.Cluster()); !ok {
 		return nil // a new cluster
 	}
@@ -113,8 +109,8 @@ func knowsDisk(tx meta.Tx, d *wire.DiskPosition) bool {
 	return ok
 }
 
-// checkPositions serves wire.ExchangePositions and wire.CheckPositions.
-func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+// exchangePositions serves wire.ExchangePositions.
+func (l *lead) exchangePositions(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	ready, err := leader.Query(l, func(tx meta.Tx) (bool, error) {
 		_, inUse := tx.Get(key.Positions())
 		_, begun := tx.Get(key.Term(l.term))
@@ -132,8 +128,7 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 			return nil, err
 		}
 	}
-	now := l.features.archive.Positions()
-	q, reply := positionExchange(r.Msg, now)
+	q, now := r.Msg.(*wire.ExchangePositions), l.features.archive.Positions()
 	var behind *behindError
 	var missed error // of a disk that missed a restore
 	registered := false
@@ -173,19 +168,11 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 	case behind == nil && missed != nil:
 		return nil, missed
 	case behind == nil:
-		return reply, nil
+		return now, nil
 	case registered:
 		l.m.fail(behind)
 		return nil, ashlar.E("check disks", ashlar.Fenced, "", fmt.Errorf("%w; %s", behind, behindNext))
 	}
 	return nil, ashlar.E("check disks", ashlar.Fenced, behind.disk.Path, fmt.Errorf(
 		"the masters do not know this disk or the metadata that it belongs to; empty the disk if you do not need its data, or see %s", rebuildPage))
-}
-
-// positionExchange returns the positions in a request, and the reply that its kind expects.
-func positionExchange(request wire.Message, now *wire.LeaderPositions) (*wire.DiskPositions, wire.Message) {
-	if old, ok := request.(*wire.CheckPositions); ok {
-		return &old.DiskPositions, &wire.PositionReply{Position: now.Current}
-	}
-	return &request.(*wire.ExchangePositions).DiskPositions, now
 }

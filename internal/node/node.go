@@ -187,8 +187,7 @@ func (n *Node) initRPC() {
 	n.process = randomIncarnation()
 	n.log.Info("node is starting", "process", n.process)
 	id := rpc.Identity{
-		Features: wire.FeatureSnapshots,
-		Cluster:  n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
+		Cluster: n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
 		Incarnation: n.process, Secret: n.conf.Secret, Ring: n.ring,
 	}
 	n.local = rpc.NewLocal()

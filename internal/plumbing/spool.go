@@ -37,7 +37,7 @@ func RecoverSpool(ctx context.Context, conf client.Config, s *spool.Spool) (err 
 		}
 	}
 	calls := rpc.NewClient(rpc.Identity{
-		Features: wire.FeatureSnapshots, Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name,
+		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name,
 		Secret: conf.Secret, Ring: ring, Incarnation: adminconn.NewIncarnation(),
 	}, rpc.ClientOptions{Clock: clk, Logger: conf.Logger, Dial: conf.Dial})
 	defer calls.Close()

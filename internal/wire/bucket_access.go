@@ -1,12 +1,11 @@
 package wire
 
 import (
-	"encoding/json"
 	"net/netip"
 	"slices"
 )
 
-// Public access to buckets, and the clients of S3 gateways. All of this needs CapabilityS3Access.
+// Public access to buckets, and the clients of S3 gateways.
 
 const (
 	kindS3Client     Kind = 1390 // not a message, see codeS3Client
@@ -53,18 +52,6 @@ func (m *SetObjectACL) Fields(c *Codec) {
 	Text(c, &m.Key, KeyMax)
 	U64(c, &m.Version)
 	Bool(c, &m.Public)
-}
-
-// BucketCapability returns the capability that gateways need to enforce a bucket's configuration record, or 0.
-func BucketCapability(document []byte) Capability {
-	var b struct {
-		ACLs  bool      `json:"acls"`
-		Block *struct{} `json:"public_access_block"`
-	}
-	if json.Unmarshal(document, &b) == nil && (b.ACLs || b.Block != nil) {
-		return CapabilityS3Access
-	}
-	return 0
 }
 
 // ProxiesDocument is the document that holds [TrustedProxies] as JSON.

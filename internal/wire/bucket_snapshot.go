@@ -109,7 +109,7 @@ func (m *ListSavedBuckets) Fields(c *Codec) {
 
 // SavedBucketList is a page of the buckets of a snapshot.
 type SavedBucketList struct {
-	// Complete is false if the snapshot was taken without CapabilityBucketSnapshots. The list is then empty.
+	// Complete is false if the snapshot was taken before the upgrade to 0.12.0 was finished. The list is then empty.
 	Complete bool
 	List     []SavedBucket
 	Next     ashlar.Inode // 0 on the last page

@@ -15,7 +15,7 @@ var (
 	_ = register[JoinRules]()
 )
 
-// EncryptionDocument is the document that holds [EncryptionSettings] as JSON. It needs CapabilityEncryption.
+// EncryptionDocument is the document that holds [EncryptionSettings] as JSON.
 const EncryptionDocument = "encryption"
 
 // EncryptionSettings are the cluster's settings for encryption at rest.

@@ -20,7 +20,7 @@ const (
 	RoleNode   Role = 2 // a master, a chunkserver, or both in one process
 )
 
-// Kind 4 ended the handshake without TLS.
+// Kind 4 is reserved.
 const (
 	kindHello      Kind = 2
 	kindHelloReply Kind = 3
@@ -36,9 +36,6 @@ var (
 	_ = register[Greeting]()
 	_ = register[Welcome]()
 )
-
-// FeatureTLS is set in a Hello outside of TLS. It makes servers up to 0.15.0 refuse that Hello.
-const FeatureTLS = 1 << 63
 
 // CommandLineMax is the longest Greeting.Command, in bytes.
 const CommandLineMax = 1024

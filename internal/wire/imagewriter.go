@@ -2,8 +2,7 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-// The messages of CapabilityImageWriters. Both requests are bodies of an Operation, and fail with
-// ashlar.Unsupported until that capability is active.
+// The messages about the last writer of an image. Both requests are bodies of an Operation.
 const (
 	kindGetImageWriter Kind = 1010
 	kindImageWriter    Kind = 1011

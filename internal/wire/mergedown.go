@@ -2,7 +2,7 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-// The messages of CapabilityMergeDown. See docs/internals/protocol/layers.md.
+// The messages of downward merges. See docs/internals/protocol/layers.md.
 const (
 	kindMeasureLayer Kind = 1120
 	kindLayerSize    Kind = 1121

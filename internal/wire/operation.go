@@ -108,14 +108,6 @@ type Operation struct {
 	Body Message
 	// By is not sent. The leader notes here the key that has asked, unless that administers.
 	By *Holder
-	// SplitsJournals is not sent. The leader notes here that the client splits a journal that is too large.
-	SplitsJournals bool
-	// OldImageWriter is not sent. The leader notes here that the client never sends SetImageWriter.
-	OldImageWriter bool
-	// OldSnapshotReader is not sent. The leader notes here that the client knows only the files of a snapshot that have names.
-	OldSnapshotReader bool
-	// OldCloser is not sent. The leader notes here that the client may commit a closed file without CommitClosed.
-	OldCloser bool
 	// Client is not sent. The leader notes here the incarnation of the peer, which outlasts its sessions.
 	Client ashlar.Incarnation
 }

@@ -27,63 +27,37 @@ var (
 // each includes all lower ones. See docs/internals/protocol/capabilities.md.
 type Capability uint8
 
-// The capabilities. Their numbers are stored and sent, so only append to the list.
+// The capabilities. Their numbers are stored and sent. Those up to BaseCapability are always on.
 const (
-	// CapabilityS3Rights covers data-only S3 keys and the maximum retention of object locks.
-	CapabilityS3Rights Capability = iota + 1
-	// CapabilityImageWriters covers the record of an image's last writer and unsynced writes.
-	CapabilityImageWriters
-	// CapabilityMergeDown covers downward merges and base layers.
-	CapabilityMergeDown
-	// CapabilityContentDigests covers the content digests in the catalogs of disks.
-	CapabilityContentDigests
-	// CapabilityLogArchive covers the archive of the Raft log on the data disks.
-	CapabilityLogArchive
-	// CapabilityServerSID covers the stored SID of the SMB server.
-	CapabilityServerSID
-	// CapabilityBackupFormat2 covers version 2 of the backup format, and the policies of backup jobs.
-	CapabilityBackupFormat2
-	// CapabilityBucketSnapshots covers the buckets in volume snapshots, and imported buckets.
-	CapabilityBucketSnapshots
-	// CapabilityS3Access covers the ACLs of S3, the public access block, trusted proxies and [S3Client].
-	CapabilityS3Access
-	// CapabilityDirectoryPools covers volumes whose data is in several pools.
-	CapabilityDirectoryPools
-	// CapabilityEncryption covers the requirement of encryption at rest, and the recovery keys.
-	CapabilityEncryption
-	// CapabilityOwnerQuotas covers user and group quotas.
-	CapabilityOwnerQuotas
-	// CapabilityProvisioning covers provisioning keys and published images.
-	CapabilityProvisioning
+	// CapabilityContentDigests lets disks store content digests in their catalogs.
+	CapabilityContentDigests Capability = 4
+	// CapabilityProvisioning lets disks use fast digests.
+	CapabilityProvisioning Capability = 13
 	// CapabilityTruncationRecords lets disks store truncations in their catalogs.
-	CapabilityTruncationRecords
+	CapabilityTruncationRecords Capability = 14
 	// CapabilityBlockMaps lets disks store the block maps of downward merges in their catalogs.
-	CapabilityBlockMaps
-	// CapabilityTiers covers cold tiers: shard sets, stripes and the references to them.
-	CapabilityTiers
+	CapabilityBlockMaps Capability = 15
 
+	// MinPeerCapability is the lowest capability that the handshake accepts, that of release 0.15.0.
+	MinPeerCapability Capability = 16
+	// BaseCapability covers the formats and messages of release 0.16.0. A leader activates it before it serves.
+	BaseCapability Capability = 17
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityTiers
+	LatestCapability = BaseCapability
 )
 
-// Since returns the first release that has the capability.
+// Since returns the first supported release that has the capability.
 func (c Capability) Since() string {
-	if c <= CapabilityBucketSnapshots {
-		return "0.12.0"
-	}
-	if c <= CapabilityOwnerQuotas {
-		return "0.13.0"
-	}
-	if c <= CapabilityBlockMaps {
-		return "0.14.0"
-	}
-	if c <= LatestCapability {
+	switch {
+	case c <= MinPeerCapability:
 		return "0.15.0"
+	case c <= BaseCapability:
+		return "0.16.0"
 	}
 	return "a later release"
 }
 
-// Build describes a binary. It is zero for releases before 0.12.0.
+// Build describes a binary. It is zero for a peer that does not announce its release.
 type Build struct {
 	Major, Minor, Patch uint8
 	Capability          Capability
@@ -100,7 +74,7 @@ func (b Build) String() string {
 	return fmt.Sprintf("%d.%d.%d", b.Major, b.Minor, b.Patch)
 }
 
-// Features returns the bits of Hello.Features that announce the build. Older releases ignore them.
+// Features returns the bits of Hello.Features and HelloReply.Features that announce the build.
 func (b Build) Features() uint64 {
 	return uint64(b.Major)<<48 | uint64(b.Minor)<<40 | uint64(b.Patch)<<32 | uint64(b.Capability)<<24
 }

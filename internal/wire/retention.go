@@ -1,6 +1,6 @@
 package wire
 
-// RetentionDocument is the document that holds a [RetentionLimit] as JSON. It needs CapabilityS3Rights.
+// RetentionDocument is the document that holds a [RetentionLimit] as JSON.
 const RetentionDocument = "s3retention"
 
 // RetentionDaysMax is the highest and the default limit: 100 years.

@@ -41,11 +41,6 @@ const (
 	// SnapshotSlots is the number of slots of each volume. They end below partition 2048, because
 	// mounts use the top bit of an inode number for themselves.
 	SnapshotSlots = 1792
-
-	// FeatureSnapshots is in the Hello of a client that can buffer changes in a volume with snapshots. It
-	// sends a Commit before it first changes a file's data under an exclusive lease, and it splits a
-	// Journal that the leader refuses as too large.
-	FeatureSnapshots = 1 << 0
 )
 
 // InSnapshot reports whether an inode belongs to a volume snapshot.

@@ -68,7 +68,7 @@ func fill(v reflect.Value, n *uint64, depth int) {
 func normal(m Message) {
 	switch m := m.(type) {
 	case *Operation:
-		m.SplitsJournals, m.OldImageWriter, m.OldSnapshotReader, m.OldCloser, m.Client = false, false, false, false, 0
+		m.Client = 0
 	case *Trust:
 		m.Rotation, m.Expired = Rotation{}, nil
 	case *Joined:

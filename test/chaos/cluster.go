@@ -275,7 +275,7 @@ func (c *cluster) status(ctx context.Context) (*wire.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var r wire.StatusReply
-	if err := c.admin.do(ctx, &wire.GetStatus{}, &r); err != nil {
+	if err := c.admin.do(ctx, &wire.GetStatusPage{Limit: wire.StatusPageMax}, &r); err != nil {
 		return nil, err
 	}
 	return r.Get()

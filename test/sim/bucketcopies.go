@@ -31,7 +31,6 @@ type copiedBucket struct {
 	files     *sdk.Client // of Files
 	name      string      // of the bucket and its volume
 	snapshots []bucketSnapshot
-	warned    bool        // the last stream has reported that its snapshot is older than the end of an upgrade
 	intact    func() bool // no fault may have lost a change
 }
 
@@ -82,7 +81,7 @@ func (b *copiedBucket) run(ctx context.Context) error {
 	}
 	restored := b.name + "-restored"
 	results, err := buckets.Restore(ctx, b.files, b.name+"-copy", b.Record.Path, buckets.Options{All: true, Name: restored})
-	if err != nil || b.warned && b.c.conf.has(withUpgrade) {
+	if err != nil {
 		return err
 	}
 	if (len(results) != 1 || results[0].Problem != "") && b.intact() {
@@ -150,7 +149,6 @@ func (b *copiedBucket) send(ctx context.Context, from, to string) error {
 	if err != nil {
 		return err
 	}
-	b.warned = len(src.Warnings()) > 0
 	o := stream.ReceiveOptions{CheckpointWork: 32 << 10 << b.rng.IntN(5)}
 	if _, err = stream.ReceiveVolume(ctx, b.files, &brokenSource{src, b.rng.IntN(60)}, b.name+"-copy", o); errors.Is(err, errBrokenOff) {
 		_, err = stream.ReceiveVolume(ctx, b.files, src, b.name+"-copy", o)

@@ -197,7 +197,7 @@ func (r *run) formCluster() error {
 // identity returns the identity of a client. It has the secret only if ring is nil.
 func (c *Cluster) identity(name string, ring *trust.Ring) rpc.Identity {
 	id := rpc.Identity{
-		Features: wire.FeatureSnapshots, Cluster: c.id, Role: wire.RoleClient, Name: name, Incarnation: ashlar.Incarnation(c.random()), Ring: ring,
+		Cluster: c.id, Role: wire.RoleClient, Name: name, Incarnation: ashlar.Incarnation(c.random()), Ring: ring,
 	}
 	if ring == nil {
 		id.Secret = c.secret

@@ -195,9 +195,6 @@ var (
 	exLastCopyDestroyed = permitted("last-copy-destroyed",
 		"A block may stay unreadable if the faults have destroyed its last copy, or the last record that identifies it.",
 		"If any disk still has a block's current content, Ashlar keeps it")
-	exNoDigests = permitted("no-digests",
-		"For a file from before the end of an upgrade, a disk that has lost power, has failed a sync or was never in sync is no source of lost records until its resynchronization.",
-		"No content digest identifies their copy")
 	exNoCatalog = permitted("no-catalog",
 		"A chunk may stay unreadable if a disk loses its records and its catalog, and no other replica stays in sync until the repair.",
 		"after a loss of the catalog")

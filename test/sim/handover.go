@@ -79,9 +79,7 @@ func (w *worker) runAttachedGuest() {
 func (g *attachedGuest) serve(ctx context.Context, c *sdk.Client, _ *sdk.Volume) error {
 	id := nbdimage.Identity{Client: c, Name: handoverImageName, Pool: "default", UUID: g.c.handover.uuid}
 	disk, err := nbdimage.OpenDisk(ctx, id, g.state, func(s nbdimage.DiskState) error { g.state = s; return nil }, g.c.logger(g.name))
-	if errors.Is(err, ashlar.Unsupported) { // the upgrade is not finished
-		return nil
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	defer disk.Close()

@@ -246,8 +246,8 @@ func (r *run) askAdmin(m wire.Message) {
 	r.ends.Go(func() { r.changeCluster(m) })
 }
 
-// changeCluster sends a change as the administrator, and reports whether the masters have accepted it.
-func (r *run) changeCluster(m wire.Message) bool {
+// changeCluster sends a change as the administrator.
+func (r *run) changeCluster(m wire.Message) {
 	defer setNode(setNode(r.admin.node))
 	ctx, cancel := context.WithTimeout(context.Background(), repairTimeout)
 	defer cancel()
@@ -255,5 +255,4 @@ func (r *run) changeCluster(m wire.Message) bool {
 	if exActionAbandoned.applies(err != nil) {
 		r.c.trace.add("change %T: %v", m, err)
 	}
-	return err == nil
 }

@@ -95,8 +95,7 @@ func (p *process) start() error {
 		return err
 	}
 	id := rpc.Identity{
-		Features: wire.FeatureSnapshots,
-		Cluster:  c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret, Ring: p.ring,
+		Cluster: c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret, Ring: p.ring,
 	}
 	local := rpc.NewLocal()
 	p.server = rpc.NewServer(id, rpc.ServerOptions{Local: local, Addrs: []string{m.addr}, Clock: m.clock, Logger: log})

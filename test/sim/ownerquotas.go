@@ -25,11 +25,6 @@ const (
 	ownerPause      = 2 * time.Second
 )
 
-// usesOwnerQuotas is false in a run that starts before the end of an upgrade, which the first quota would finish.
-func (conf *Config) usesOwnerQuotas() bool {
-	return conf.has(withOwnerQuotas) && !conf.has(withUpgrade)
-}
-
 func (r *run) makeOwnersDir(ctx context.Context) (err error) {
 	r.c.ownersDir, err = r.makeDir(ctx, r.c.volume.Root, withOwnerQuotas)
 	return err
@@ -42,7 +37,7 @@ func (c *Cluster) defaultUserQuota(set uint8) *wire.SetOwnerQuota {
 
 // changeOwners sets or removes the quota, or changes the existence, the owners or the size of a file.
 func (w *worker) changeOwners() {
-	if w.linger(ownerPause); !w.c.conf.usesOwnerQuotas() {
+	if w.linger(ownerPause); !w.c.conf.has(withOwnerQuotas) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
@@ -73,7 +68,7 @@ func (w *worker) changeOwners() {
 
 // endOwnerQuotas leaves the quota on, and waits until the volume is counted.
 func (r *run) endOwnerQuotas() error {
-	if !r.c.conf.usesOwnerQuotas() {
+	if !r.c.conf.has(withOwnerQuotas) {
 		return nil
 	}
 	defer setNode(setNode(r.admin.node))
@@ -94,7 +89,7 @@ func (r *run) endOwnerQuotas() error {
 
 // checkOwnerCounters verifies the counters in the stores of the stopped masters.
 func (r *run) checkOwnerCounters() error {
-	if !r.c.conf.usesOwnerQuotas() {
+	if !r.c.conf.has(withOwnerQuotas) {
 		return nil
 	}
 	for _, m := range r.c.masters() {

@@ -43,19 +43,16 @@ func (r *run) makeSecondPool() error {
 	})
 }
 
-// assignsAtOnce reports whether pools are assigned before the faults. An assignment would finish an upgrade.
-func (conf *Config) assignsAtOnce() bool { return conf.has(withPools) && !conf.has(withUpgrade) }
-
 // choosePool notes a directory of the setup, and assigns the second pool to every third one.
 func (r *run) choosePool(ctx context.Context, dir ashlar.Inode, name string) error {
 	r.poolDirs = append(r.poolDirs, dir)
-	if !r.c.conf.assignsAtOnce() || newRand(r.c.conf.Seed, withPools+" "+name).IntN(3) > 0 {
+	if !r.c.conf.has(withPools) || newRand(r.c.conf.Seed, withPools+" "+name).IntN(3) > 0 {
 		return nil
 	}
 	return r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, &wire.AssignPool{Inode: dir, Pool: secondPool}, nil)
 }
 
-// startReassignments changes pools during the faults. In a run with an upgrade, it begins after that.
+// startReassignments changes pools during the faults.
 func (r *run) startReassignments() error {
 	if !r.c.conf.has(withPools) {
 		return nil
@@ -69,9 +66,7 @@ func (r *run) startReassignments() error {
 		release := &wire.ReleasePool{Name: d.oneOf(secondPool, "default")}
 		r.ends.Go(func() {
 			time.Sleep(at)
-			if r.c.conf.assignsAtOnce() || r.upgraded.Load() {
-				r.c.trace.add("assign %+v: %v, release %s: %v", *m, r.administer(m), release.Name, r.administer(release))
-			}
+			r.c.trace.add("assign %+v: %v, release %s: %v", *m, r.administer(m), release.Name, r.administer(release))
 		})
 	}
 	return nil
@@ -79,7 +74,7 @@ func (r *run) startReassignments() error {
 
 // alternatePool gives the volume's only directory the other pool, so that its files and snapshots are in both.
 func (r *rolledVolume) alternatePool() error {
-	if !r.c.conf.assignsAtOnce() || r.rng.IntN(2) == 0 {
+	if !r.c.conf.has(withPools) || r.rng.IntN(2) == 0 {
 		return nil
 	}
 	return r.v.AssignPool(rollbackTop, []string{"default", secondPool}[r.rng.IntN(2)])

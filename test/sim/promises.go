@@ -35,9 +35,6 @@ func (c *Cluster) newTracker() *survival.Tracker {
 	t := survival.NewTracker(disks, func(b survival.Block) { c.noteDamage("has destroyed %v", b) })
 	t.Trace, t.OnCrashLoss, c.epochs = c.trace.add, exWrittenAlone.count, map[ashlar.PGID]ashlar.Epoch{}
 	t.OnUnknownDigest = exDigestUnknown.count
-	if exNoDigests.applies(c.conf.has(withUpgrade)) {
-		t.BeginUpgrade()
-	}
 	return t
 }
 

@@ -189,9 +189,6 @@ func (r *run) readPublished() error {
 	defer a.leave()
 	return eventually(repairTimeout, func() error {
 		err := errors.Join(a.unpublish(r.admin), a.publish(r.admin))
-		if errors.Is(err, ashlar.Unsupported) && r.c.conf.has(withUpgrade) && !r.upgraded.Load() {
-			return nil
-		}
 		a.leave()
 		for block := 0; block < diskBlocks && err == nil; block++ {
 			err = r.c.unlessDamaged(a.read(block))

@@ -30,9 +30,6 @@ func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 	if err := eventually(repairTimeout, r.mastersCurrent); err != nil {
 		return err
 	}
-	if err := r.askLeader(&wire.Activate{}, &wire.Empty{}); err != nil {
-		return err
-	}
 	check, err := r.newReplayCheck(survive)
 	if err != nil {
 		return err

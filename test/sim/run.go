@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -65,7 +64,6 @@ type run struct {
 	poolDirs   []ashlar.Inode  // whose pools change during the faults
 	replaced   []ashlar.DiskID // broken disks that the administrator has removed
 	reappeared []ashlar.DiskID // disks that had been removed, and that restored metadata has again
-	upgraded   atomic.Bool     // the run has finished an upgrade
 
 	mu   sync.Mutex // guards the machines while faults begin and end
 	ends sync.WaitGroup
@@ -84,7 +82,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	res := &Result{}
 	err := conf.Limits.Set()
 	for _, step := range []func() error{
-		r.setup, r.prepareWithdrawal, r.startSilence, r.startScrub, r.startBackups, r.startUpgrade, r.startTiers, r.startReassignments, r.disturb, func() error { return r.settle(res) },
+		r.setup, r.prepareWithdrawal, r.startSilence, r.startScrub, r.startBackups, r.startTiers, r.startReassignments, r.disturb, func() error { return r.settle(res) },
 		r.endWithdrawal, r.checkWithdrawal, r.checkRecovery, r.awaitLateWrites, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
 		r.readDisk, r.readPublished, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endOwnerQuotas, r.endTrash, r.endScrub,
 		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.checkPools, r.restoreBackup, r.checkWithdrawal, r.deleteVolumeSnapshots, r.salvageFiles, r.endTiers, r.flushMasters,
@@ -164,7 +162,7 @@ func (r *run) status() (*wire.Status, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	var rep wire.StatusReply
-	if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetStatus{}, &rep); err != nil {
+	if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetStatusPage{Limit: wire.StatusPageMax}, &rep); err != nil {
 		return nil, err
 	}
 	return rep.Get()

@@ -66,7 +66,7 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has(withTrash) {
 		steps = append(steps, r.makeTrashTree)
 	}
-	if r.c.conf.usesOwnerQuotas() {
+	if r.c.conf.has(withOwnerQuotas) {
 		steps = append(steps, r.makeOwnersDir)
 	}
 	if r.c.conf.has(withQuotaMoves) {

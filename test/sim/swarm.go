@@ -53,7 +53,7 @@ var percent = map[string]int{
 	withMerges: 35, withChurn: 30, withInodes: 50, withQuotaMoves: 20, withLarge: 20, withSmallFiles: 35, withStreams: 15,
 	withVolumeSnapshots: 35, withRollbacks: 20,
 	withTier: 40, withPools: 35, withOwnerQuotas: 35, withDeadMounts: 25,
-	withBackupJobs: 15, withSchedules: 15, withNBD: 35, withHandover: 30, withRotation: 40, withUpgrade: 15,
+	withBackupJobs: 15, withSchedules: 15, withNBD: 35, withHandover: 30, withRotation: 40,
 
 	kill: 60, pause: 50, power: 35, dark: 20, darkAfter: 20, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
 	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, failover: 50, stuckDisks: 25,
@@ -132,7 +132,6 @@ func Shape(seed uint64, force Force) (Config, error) {
 	if conf.has(withTier) {
 		conf.shrinkTier()
 	}
-	conf.setInitialCapability()
 	return conf, err
 }
 

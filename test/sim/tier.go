@@ -73,9 +73,6 @@ func (r *run) startTiers() error {
 	}
 	d := conf.dice(withTier)
 	for _, pool := range conf.tierPools() {
-		if conf.has(withUpgrade) {
-			break
-		}
 		if err := r.setTier(drawTiers(d, pool)); err != nil {
 			return fmt.Errorf("set the tier of pool %s: %w", pool, err)
 		}
@@ -84,9 +81,7 @@ func (r *run) startTiers() error {
 		at, pool, kind := d.at(), d.oneOf(conf.tierPools()...), d.oneOf("flush", "flush", "set", "set", "off")
 		choices, pause := drawTiers(d, pool), d.length()
 		r.ends.Go(func() {
-			if time.Sleep(at); conf.has(withUpgrade) && !r.upgraded.Load() {
-				return
-			}
+			time.Sleep(at)
 			switch kind {
 			case "flush":
 				r.c.trace.add("flush tier %s: %v", pool, r.administer(&wire.FlushTier{Pool: pool}))

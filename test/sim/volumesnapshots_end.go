@@ -105,7 +105,7 @@ func (r *run) deleteSnapshotsOf(volume ashlar.VolumeID) error {
 
 // flushMasters makes the masters write their stores to disk, which a clean stop leaves to the log.
 func (r *run) flushMasters() (err error) {
-	if !r.c.conf.takesVolumeSnapshots() && !r.c.conf.usesOwnerQuotas() {
+	if !r.c.conf.takesVolumeSnapshots() && !r.c.conf.has(withOwnerQuotas) {
 		return nil
 	}
 	for _, m := range r.c.masters() {

@@ -129,7 +129,6 @@ func (a *applier) apply(m *raftpb.Message) error {
 		}
 		if !begins && a.leads != nil && out.Term == a.leads.Term {
 			begins = true
-			a.leads.Previous, _ = n.storage.Term(out.Index - 1) // 0 on failure
 		}
 		run = append(run, out)
 	}

@@ -101,9 +101,6 @@ type Leadership struct {
 	Term   uint64
 	Leader uint64
 	Self   bool
-	// Previous is set for the leader itself. It is the term of the last entry before this term,
-	// so the terms in between have left nothing in the log. It is 0 if that is not known.
-	Previous uint64
 }
 
 // StateMachine is what the log drives. Apply, Restore and LeaderChanged are

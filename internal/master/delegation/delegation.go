@@ -45,12 +45,11 @@ type Table struct {
 	clock clock.Clock
 
 	mu        sync.Mutex
-	off       bool
 	pending   map[ashlar.SessionID]*outbox // by gateway session
 	contended map[ashlar.Inode]conflict
 	unhosted  map[wire.Turn]clock.Time // since when a client has been seen without a gateway
 	pruned    clock.Time
-	recalled  signal // pending or off has changed
+	recalled  signal // pending has changed
 	returned  signal
 }
 
@@ -180,10 +179,6 @@ func (t *Table) sort(tx meta.Tx, ino ashlar.Inode) (left int, expired []wire.Del
 		return 0, nil, err
 	}
 	for _, d := range all {
-		if !tenants.Stands(d) {
-			expired = append(expired, d)
-			continue
-		}
 		x, err := tenants.Get(d.Tenant)
 		if err != nil {
 			return 0, nil, err
@@ -230,21 +225,11 @@ func (t *Table) Returned() {
 	t.returned.raise()
 }
 
-// SetOff says whether gateways must recall all delegations.
-func (t *Table) SetOff(off bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.off != off {
-		t.off = off
-		t.recalled.raise()
-	}
-}
-
-// Watch returns a gateway's recalls as soon as there is news, or when ctx ends.
-func (t *Table) Watch(ctx context.Context, host ashlar.SessionID, m *wire.WatchDelegations) *wire.DelegationRecalls {
+// Watch returns a gateway's recalls as soon as there are any, or when ctx ends.
+func (t *Table) Watch(ctx context.Context, host ashlar.SessionID) *wire.DelegationRecalls {
 	for {
 		r, news := t.fetch(host)
-		if len(r.List) > 0 || r.Off != m.Off {
+		if len(r.List) > 0 {
 			return r
 		}
 		select {
@@ -258,7 +243,7 @@ func (t *Table) Watch(ctx context.Context, host ashlar.SessionID, m *wire.WatchD
 func (t *Table) fetch(host ashlar.SessionID) (*wire.DelegationRecalls, <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r := &wire.DelegationRecalls{Off: t.off}
+	r := &wire.DelegationRecalls{}
 	if o := t.pending[host]; o != nil {
 		all := slices.SortedFunc(maps.Keys(o.recalls), func(a, b wire.Delegation) int {
 			return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Key, b.Key))

@@ -61,7 +61,8 @@ func TestTheLeaderRevokesADelegationOnlyAfterALeaseWithoutAGateway(t *testing.T)
 	if err := after(RevokeAfter); err != nil || meta.IsDelegated(&st.tx, ino) {
 		t.Fatalf("it was not revoked: %v", err)
 	}
-	if n, _ := tenants.CountDelegations(id); n != 0 || !tenants.Stands(wire.Delegation{Tenant: id, Key: 4}) || !table.Contended(ino) {
+	_, kept := st.tx.Get(key.Note(id, 4))
+	if n, _ := tenants.CountDelegations(id); n != 0 || !kept || !table.Contended(ino) {
 		t.Error("the next gateway would not find a revoked delegation, or could delegate the file again")
 	}
 }

@@ -30,9 +30,6 @@ type Operation struct {
 	// Needs returns the capability that a request requires, or 0. The leader activates it first, and
 	// refuses the request if a node lacks it.
 	Needs func(wire.Message) wire.Capability
-	// Validate refuses a session's invalid request before Needs activates a capability, which cannot be undone.
-	// It is not called once the capability is active.
-	Validate func(meta.Tx, *wire.Operation) error
 
 	// Serve handles the request when it arrives alone. It adds its own events.
 	Serve rpc.Handler

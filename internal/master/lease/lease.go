@@ -9,7 +9,7 @@
 //	holder                     table                    another session
 //	  |  an answer with a lease  |                            |
 //	  |<-------------------------|   change of the inode      |
-//	  |  recall (WatchLeases)    |<---------------------------|
+//	  |  recall (WatchRecalls)   |<---------------------------|
 //	  |<-------------------------|   waits                    |
 //	  |  drops caches, writes    |                            |
 //	  |  ReturnLeases            |                            |

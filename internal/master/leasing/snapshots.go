@@ -66,12 +66,11 @@ func (t *Tables) mayWrite(tx meta.Tx, ino ashlar.Inode) bool {
 	return pause == nil && !limits.Never && !limits.SharesData
 }
 
-// Raisable returns the inodes on which a lease may become exclusive. In a volume with
-// snapshots, that is only for a client that has wire.FeatureSnapshots.
-func (t *Tables) Raisable(tx meta.Tx, inos []ashlar.Inode, feature bool) []ashlar.Inode {
+// Raisable returns the inodes on which a lease may become exclusive.
+func (t *Tables) Raisable(tx meta.Tx, inos []ashlar.Inode) []ashlar.Inode {
 	return slices.DeleteFunc(slices.Clone(inos), func(ino ashlar.Inode) bool {
 		limits, pause := t.limits(tx, ino)
-		return meta.IsDelegated(tx, ino) || pause != nil || limits.Never || (limits.Saves || limits.SharesData) && !feature
+		return meta.IsDelegated(tx, ino) || pause != nil || limits.Never
 	})
 }
 

@@ -122,7 +122,7 @@ func TestAMigrationRewritesOutdatedSummaries(t *testing.T) {
 	w.must(&wire.Remove{Parent: w.at("/b"), Name: "a2"})
 	key.StoreNumber(&w.mem, mark, uint64(3)) // the stored form before 0.16.0
 
-	w.background(namespace.RebuildSummaries(&w.mem, w.env.Now))
+	w.background(namespace.RebuildSummaries(&w.mem, w.env.Now, mark))
 	w.expectInodeReads("after the migration", 8)
 	w.reap()
 	w.expectInodeReads("after the backfill", 0)

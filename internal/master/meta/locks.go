@@ -30,6 +30,9 @@ func ListLocks(tx Tx, env *Env, m *wire.ListLocks) (wire.Message, error) {
 	return reply, err
 }
 
+// imageLocks starts the names of the locks that the owners of images hold.
+const imageLocks = "image/"
+
 // ImageOwner answers wire.GetImageOwner.
 func ImageOwner(tx Tx, env *Env, m *wire.GetImageOwner) (wire.Message, error) {
 	name := imageLocks + m.UUID
@@ -56,7 +59,7 @@ func RegrantLocks(tx Tx, env *Env) (note string, err error) {
 
 func lockEnv(tx Tx, env *Env) *lock.Env {
 	return &lock.Env{
-		Now: env.Timestamp(), Ahead: env.Ahead, Term: env.Term, Queue: env.Locks, Lapsed: Tenants(tx).Lapsed,
+		Now: env.Timestamp(), Ahead: env.Ahead, Queue: env.Locks, Lapsed: Tenants(tx).Lapsed,
 		Live: func(s ashlar.SessionID) bool {
 			_, err := session.Live(tx, s)
 			return err == nil

@@ -70,8 +70,6 @@ type Env struct {
 	StepsMax int
 	// Quotas, unless nil, records quotas that disappear with their directories.
 	Quotas namespace.QuotaLog
-	// Term is the leader's term.
-	Term uint64
 	// Summarize, unless nil, asks the leader to call namespace.Summarize for a directory soon.
 	Summarize func(ashlar.Inode)
 	// Spreader and Outgrown are as in namespace.Env.
@@ -181,9 +179,6 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	}
 	reply, note, handled, err := namespace.Evaluate(tx, &ns, &call)
 	if handled {
-		if err == nil && o.OldImageWriter {
-			err = noteOldImageWriter(tx, o)
-		}
 		return reply, note, err
 	}
 	if reply, note, handled, err = evaluateLock(tx, env, o); handled {

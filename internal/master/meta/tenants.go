@@ -89,10 +89,7 @@ func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string,
 			reply, err = t.Find(m.At, m.Name)
 		}
 	case *wire.TakeTenant:
-		var x *wire.Tenant
-		if x, note, err = takeTenant(t, o.Session, m); err == nil {
-			reply, err = x, t.Disown(x.ID)
-		}
+		reply, note, err = takeTenant(t, o.Session, m)
 	case *wire.AdoptTenant:
 		reply, note, err = takeTenant(t, o.Session, &m.TakeTenant)
 	case *wire.RecallDelegations: // package leasing has waited for them
@@ -101,7 +98,7 @@ func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string,
 		reply, err = listTenants(t, m)
 	case *wire.ListLapses:
 		r := new(wire.LapseList)
-		r.List, _, err = t.Lapses(m.From, wire.TenantsMax)
+		r.List, err = t.Lapses(m.From, wire.TenantsMax)
 		reply = r
 	case *wire.TestShare:
 		r := new(wire.TenantAnswer)

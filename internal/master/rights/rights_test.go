@@ -19,7 +19,7 @@ import (
 
 func TestEveryKindIsDecided(t *testing.T) {
 	const both = " GetGroups GetStatus GetStatusPage ListDocuments WatchDocuments ListSnapshots "
-	requests := strings.Fields(both + "FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchLeases WatchRecalls SyncTrust RenewCertificate")
+	requests := strings.Fields(both + "FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchRecalls SyncTrust RenewCertificate")
 	reads := strings.Fields(both + `Outcome FindVolume GetPool ListDirectoryPools Lookup GetAttr Readlink Readdir GetXattr GetXattrs ListXattr StatFS StatSpace GetQuotas Access Open
 		GetOwnerQuotas GetRoom CloneTemporary
 		Release GetJournalKinds GetClock AcquireLease ReturnLeases TestLock SetLock WaitLock ReclaimLocks SetName WaitName WatchName GetImageWriter CheckBase HasBuckets`)

@@ -128,7 +128,6 @@ var _ = []bool{
 	allow(inSession, (*check).cryptsTargetSecret),
 
 	// Leases.
-	allow(alone, always[*wire.WatchLeases]),
 	allow(alone, always[*wire.WatchRecalls]),
 	allow(inSession, func(c *check, m *wire.AcquireLease) { c.uses(m.Inode, m.Mode == wire.LeaseExclusive) }),
 	allow(inSession, func(c *check, _ *wire.RaiseLeases) { c.changes() }), // of those that it has

@@ -233,12 +233,7 @@ func (a *attempt) callAll(ctx context.Context, calls map[ashlar.NodeID]*nodeCall
 		if errs[i] == nil {
 			continue
 		}
-		name := a.view.Nodes[id].Name
-		if ashlar.KindOf(errs[i]) == ashlar.Unsupported {
-			return ashlar.E("create snapshot", ashlar.Unsupported, "", fmt.Errorf(
-				"node %s runs a release before 0.10.0, which cannot take part in volume snapshots; upgrade the node, and then try again", name))
-		}
-		cause := fmt.Errorf("node %s: %w", name, errs[i])
+		cause := fmt.Errorf("node %s: %w", a.view.Nodes[id].Name, errs[i])
 		for _, r := range calls[id].replicas {
 			a.waiting[r.Group] = cause
 		}

@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -132,7 +131,7 @@ func Activate(tx key.Tx, c wire.Capability, nodes []Node) (activated bool, err e
 		return false, ashlar.E("", ashlar.Version, "", fmt.Errorf("these nodes must run %s first: %s", c.Since(), strings.Join(lacking, ", ")))
 	}
 	key.StoreNumber(tx, key.Capability(), uint64(c))
-	return true, document.ExcludeOldLeaders(tx)
+	return true, nil
 }
 
 // Check refuses a node that lacks the active capability.

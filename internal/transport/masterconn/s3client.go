@@ -8,8 +8,7 @@ import (
 
 type s3ClientKey struct{}
 
-// ForS3Client returns a context whose changes the event log attributes to an S3 client. The cluster
-// must have activated wire.CapabilityS3Access.
+// ForS3Client returns a context whose changes the event log attributes to an S3 client.
 func ForS3Client(ctx context.Context, client *wire.S3Client) context.Context {
 	return context.WithValue(ctx, s3ClientKey{}, client)
 }

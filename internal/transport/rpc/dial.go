@@ -3,11 +3,13 @@ package rpc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // errNoTLS is of the kind of a server that is down, since others may do.
@@ -60,9 +62,24 @@ func (c *Client) dialAs(ctx context.Context, id Identity, addr string, k class) 
 		}
 		return nil, err
 	}
+	if id.Role == wire.RoleClient && peer.Build.Capability < wire.BaseCapability {
+		_ = l.conn.Close()
+		return nil, c.outdatedServer(peer, k)
+	}
 	conn := newClientConn(c, addr, peer, l)
 	conn.credential = credential
 	return conn, nil
+}
+
+// outdatedServer returns a client's error for a node that lacks wire.BaseCapability. The error is
+// retryable for I/O and for the services of a node, which must outlast the upgrade of the other nodes.
+func (c *Client) outdatedServer(node *Peer, k class) error {
+	kind := ashlar.Version
+	if k.bulk() || c.HasLocal() {
+		kind = ashlar.NotReady
+	}
+	return ashlar.E("handshake", kind, "", fmt.Errorf("node %s runs a release before %s; upgrade all nodes, and then the clients",
+		node.Name, wire.BaseCapability.Since()))
 }
 
 // shake connects to addr and does a handshake.

@@ -138,7 +138,7 @@ func welcome(l *link, id *Identity, t *tls.Conn, h wire.Holder, enter func(*Peer
 func (id *Identity) hello() wire.Hello {
 	return wire.Hello{
 		Cluster: id.Cluster, History: id.History, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax,
-		Features: id.Features | id.build().Features(), Role: id.Role, Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
+		Features: id.build().Features(), Role: id.Role, Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
 	}
 }
 
@@ -146,7 +146,7 @@ func (id *Identity) hello() wire.Hello {
 func (l *link) server(reply *wire.HelloReply, h wire.Holder) *Peer {
 	return &Peer{
 		Cluster: reply.Cluster, History: reply.History, Role: wire.RoleNode, Node: reply.Node, Name: reply.Name,
-		Incarnation: reply.Incarnation, Version: reply.Version, Features: reply.Features, Addr: l.conn.RemoteAddr().String(), Holder: h,
+		Incarnation: reply.Incarnation, Version: reply.Version, Build: wire.BuildOf(reply.Features), Addr: l.conn.RemoteAddr().String(), Holder: h,
 	}
 }
 
@@ -158,8 +158,7 @@ func (l *link) client(id *Identity, hello *wire.Hello, h wire.Holder) (*Peer, *w
 	}
 	p := &Peer{
 		Cluster: hello.Cluster, History: hello.History, Role: hello.Role, Node: hello.Node, Name: hello.Name,
-		Incarnation: hello.Incarnation, Version: version, Features: id.Features & hello.Features, Addr: l.conn.RemoteAddr().String(), Holder: h,
-		Build: wire.BuildOf(hello.Features),
+		Incarnation: hello.Incarnation, Version: version, Build: wire.BuildOf(hello.Features), Addr: l.conn.RemoteAddr().String(), Holder: h,
 	}
 	if err := id.Ring.Admits(&h, p.Addr); err != nil {
 		return nil, nil, err
@@ -168,7 +167,7 @@ func (l *link) client(id *Identity, hello *wire.Hello, h wire.Holder) (*Peer, *w
 		return nil, nil, denied("%v cannot authenticate as node %q; to get a node certificate, join with a token from `ashlar node token`", &h, p.Name)
 	}
 	return p, &wire.HelloReply{
-		Cluster: id.Cluster, History: id.History, Version: version, Features: p.Features,
+		Cluster: id.Cluster, History: id.History, Version: version, Features: id.build().Features(),
 		Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
 	}, nil
 }
@@ -210,7 +209,25 @@ func checkHello(id *Identity, hello *wire.Hello) (version uint16, err error) {
 		return 0, ashlar.E("handshake", ashlar.Invalid, "", fmt.Errorf("the peer announced the unknown role %d, which is neither client nor node (a bug or version"+
 			" mismatch in the sender)", hello.Role))
 	}
-	return version, checkHistory(id.History, hello.History)
+	if err := checkHistory(id.History, hello.History); err != nil {
+		return 0, err
+	}
+	return version, checkPeerRelease(hello)
+}
+
+// checkPeerRelease refuses a connecting peer that is below wire.MinPeerCapability.
+func checkPeerRelease(hello *wire.Hello) error {
+	build := wire.BuildOf(hello.Features)
+	if build.Capability >= wire.MinPeerCapability {
+		return nil
+	}
+	advice := fmt.Sprintf("release (%v) is too old for this cluster; install release %v", build, wire.ThisBuild())
+	if hello.Role == wire.RoleNode {
+		return ashlar.E("handshake", ashlar.Version, "", errors.New("the connecting node's "+advice))
+	}
+	// Such a client retries a Version error silently once it is running. Only Auth makes it log the
+	// refusal and fail its operations. Its commands then add advice about credentials.
+	return denied("the client's %s (its key or secret is not the cause)", advice)
 }
 
 // refuse tells the other side why, as well as it goes, and returns err.

@@ -43,6 +43,13 @@ func TestAHandshakeIsRefusedWithAReasonOnBothSides(t *testing.T) {
 		want   ashlar.Kind
 		says   string
 	}{
+		"client of 0.14.0": {func(id *Identity) {
+			id.Role, id.Build = wire.RoleClient, &wire.Build{Minor: 14, Capability: 15}
+		}, ashlar.Auth, "(0.14.0) is too old for this cluster; install release " + wire.ThisBuild().String()},
+		"client of 0.11.0": {func(id *Identity) { id.Role, id.Build = wire.RoleClient, &wire.Build{} }, ashlar.Auth, "(before 0.12.0) is too old"},
+		"node of 0.14.0": {func(id *Identity) {
+			id.Role, id.Build = wire.RoleNode, &wire.Build{Minor: 14, Capability: 15}
+		}, ashlar.Version, "node's release (0.14.0) is too old"},
 		"secret":  {func(id *Identity) { id.Secret = []byte("wrong") }, ashlar.Auth, "secret"},
 		"cluster": {func(id *Identity) { id.Cluster[0]++ }, ashlar.WrongCluster, "cluster 02"},
 		"history": {func(id *Identity) { id.History = 2 }, ashlar.WrongCluster, "history"},
@@ -60,6 +67,51 @@ func TestAHandshakeIsRefusedWithAReasonOnBothSides(t *testing.T) {
 				t.Errorf("server: %v", err)
 			}
 		})
+	}
+}
+
+// previousBuild is release 0.15.0.
+var previousBuild = wire.Build{Minor: 15, Capability: wire.MinPeerCapability}
+
+func TestPeersOfThePreviousReleaseAreServed(t *testing.T) {
+	f, _ := refusals(t)
+	for _, role := range []wire.Role{wire.RoleClient, wire.RoleNode} {
+		id := testID
+		id.Role, id.Build = role, &previousBuild
+		if server, err := connect(dialLink(t, f.addr), new(id.withRing()), classControl); err != nil || server.Build != wire.ThisBuild() {
+			t.Errorf("role %d: got the server %+v, %v", role, server, err)
+		}
+	}
+}
+
+func TestOnlyNodesConnectToANodeOfThePreviousRelease(t *testing.T) {
+	id := testID
+	id.Build = &previousBuild
+	f := &fixture{srv: NewServer(id, ServerOptions{})}
+	f.listen(t, "127.0.0.1:0")
+	t.Cleanup(f.srv.Close)
+	for name, c := range map[string]struct {
+		role  wire.Role
+		local *Local
+		class class
+		want  error
+	}{
+		"a node":              {wire.RoleNode, nil, classRaft, nil},
+		"a command":           {wire.RoleClient, nil, classControl, ashlar.Version},
+		"I/O":                 {wire.RoleClient, nil, classData, ashlar.NotReady},
+		"a service of a node": {wire.RoleClient, NewLocal(), classControl, ashlar.NotReady},
+	} {
+		id := testID
+		id.Role = c.role
+		cli := NewClient(id, ClientOptions{Local: c.local})
+		conn, err := cli.dial(t.Context(), f.addr, c.class)
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+		if err == nil {
+			_ = conn.conn.Close()
+		}
+		cli.Close()
 	}
 }
 
@@ -97,7 +149,7 @@ func TestAClientThatKnowsNothingButTheSecretIsLetIn(t *testing.T) {
 }
 
 func TestAVersionThatNobodySpeaksIsRefused(t *testing.T) {
-	h := wire.Hello{VersionMin: wire.VersionMax + 1, VersionMax: wire.VersionMax + 3, Role: wire.RoleNode}
+	h := wire.Hello{VersionMin: wire.VersionMax + 1, VersionMax: wire.VersionMax + 3, Role: wire.RoleNode, Features: wire.ThisBuild().Features()}
 	if _, err := checkHello(&testID, &h); !errors.Is(err, ashlar.Version) {
 		t.Errorf("%v", err)
 	}
@@ -120,10 +172,11 @@ func TestNoSecretIsNotASecret(t *testing.T) {
 func TestAClientWithoutTLSIsToldToUpgrade(t *testing.T) {
 	f, _ := refusals(t)
 	l := dialLink(t, f.addr)
-	if err := sendHandshake(l, []byte(wire.Preface), new(testID.hello())); err != nil {
+	old := Identity{Role: wire.RoleClient, Build: &wire.Build{}}
+	if err := sendHandshake(l, []byte(wire.Preface), new(old.hello())); err != nil {
 		t.Fatal(err)
 	}
-	if err := receiveHandshake(l, new(wire.HelloReply)); !errors.Is(err, ashlar.Version) || !strings.Contains(err.Error(), "upgrade the client") {
+	if err := receiveHandshake(l, new(wire.HelloReply)); !errors.Is(err, ashlar.Auth) || !strings.Contains(err.Error(), "install release") {
 		t.Error(err)
 	}
 }

@@ -91,7 +91,7 @@ func (c *Client) local(ctx context.Context, addr string, s *Server, k class) (*S
 	}
 	sc := newServerConn(s, &Peer{
 		Cluster: id.Cluster, History: id.History, Role: id.Role, Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
-		Version: wire.VersionMax, Features: id.Features & s.id.Features, Addr: "local", Local: true, Holder: holder, Command: id.Command,
+		Version: wire.VersionMax, Addr: "local", Local: true, Holder: holder, Command: id.Command,
 		Build: id.build(),
 	}, nil)
 	if k == classData {

@@ -17,10 +17,6 @@ import (
 // deathNoticeTimeout limits the delivery of a death notice. It allows for one lost SYN.
 const deathNoticeTimeout = 2 * time.Second
 
-// errNeedsTLS answers a Hello for the right cluster.
-var errNeedsTLS = ashlar.E("handshake", ashlar.Version, "",
-	errors.New("the server accepts only connections with TLS; upgrade the client to the release that the nodes run"))
-
 // unencrypted is the sealer of a link that has not started TLS.
 type unencrypted struct{}
 
@@ -54,17 +50,14 @@ func acceptPreface(l *link, id *Identity) (*wire.DeathNotice, error) {
 	if _, err := checkHello(id, &hello); err != nil {
 		return nil, err
 	}
-	if hello.Features&wire.FeatureTLS != 0 { // see askCluster
-		return nil, denied("the client belongs to this cluster, but the client and the server do not accept each other's credentials")
-	}
-	return nil, errNeedsTLS
+	return nil, denied("the client belongs to this cluster, but the client and the server do not accept each other's credentials")
 }
 
 // askCluster returns a server's reason for refusing a Hello that names only the cluster. Between
 // two clusters, TLS fails before either side has named its cluster.
 func (c *Client) askCluster(ctx context.Context, cluster ashlar.ClusterID, addr string) error {
 	_, _, err := c.shake(ctx, addr, func(l *link) (*Peer, error) {
-		anonymous := Identity{Cluster: cluster, Role: wire.RoleClient, Features: wire.FeatureTLS}
+		anonymous := Identity{Cluster: cluster, Role: wire.RoleClient}
 		if err := sendHandshake(l, []byte(wire.Preface), new(anonymous.hello())); err != nil {
 			return nil, err
 		}

@@ -109,7 +109,6 @@ type Identity struct {
 	Secret      []byte
 	Ring        *trust.Ring // nil for one of Secret alone
 	Command     string      // what the process was started for, for the event log
-	Features    uint64
 	Build       *wire.Build // nil for the running binary. Tests set it
 }
 
@@ -145,8 +144,7 @@ type Peer struct {
 	Name        string
 	Incarnation ashlar.Incarnation
 	Version     uint16
-	Features    uint64     // that both sides have
-	Build       wire.Build // only of the side that has connected
+	Build       wire.Build
 	Addr        string
 	Holder      wire.Holder
 	Command     string

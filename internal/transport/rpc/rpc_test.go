@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var testID = Identity{
 	Cluster: ashlar.ClusterID{1, 2, 3}, History: 1, Role: wire.RoleNode, Name: "n", Incarnation: 9,
-	Secret: []byte("secret"), Features: 7,
+	Secret: []byte("secret"),
 }
 
 func kind[P wire.Message]() wire.Kind { var p P; return p.Kind() }

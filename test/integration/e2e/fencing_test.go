@@ -255,14 +255,14 @@ func TestPausedPrimariesAndLeadersAnswerNothingWhenTheyWake(t *testing.T) {
 
 	lead := c.Leader()
 	leadAddr := c.Node(lead).Addr
-	if err := s.rpc.Call(c.Ctx, leadAddr, &wire.GetStatus{}, &wire.StatusReply{}); err != nil {
+	if err := s.rpc.Call(c.Ctx, leadAddr, &wire.GetStatusPage{Limit: wire.StatusPageMax}, &wire.StatusReply{}); err != nil {
 		t.Fatal(err)
 	}
 	c.signal(lead, syscall.SIGSTOP)
 	for range reads {
 		go func() {
 			var r wire.StatusReply
-			answers <- s.rpc.Call(c.Ctx, leadAddr, &wire.GetStatus{}, &r)
+			answers <- s.rpc.Call(c.Ctx, leadAddr, &wire.GetStatusPage{Limit: wire.StatusPageMax}, &r)
 		}()
 	}
 	c.put(filepath.Join(c.mnt, "h"), letter('h', 4096)) // returns once another leads

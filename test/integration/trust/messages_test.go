@@ -118,7 +118,6 @@ func (o office) sessions() {
 			&wire.SessionRenew{Session: t.Session, Incarnation: t.Incarnation},
 			&wire.SessionHello{Session: t.Session, Incarnation: t.Incarnation, Generation: 99},
 			&wire.Operation{Session: t.Session, Generation: 99, Body: &wire.GetAttr{}},
-			&wire.WatchLeases{Session: t.Session},
 			&wire.WatchRecalls{WatchLeases: wire.WatchLeases{Session: t.Session}},
 			&wire.SessionClose{Session: t.Session},
 			&wire.SessionClose{Session: t.Session, Unsure: true},

@@ -70,7 +70,6 @@ var All = []Limit{
 	{"wire/backupfile", "segmentSize", "int64", 16 << 10, 64 << 10},
 	{"master", "OrphanGraceDefault", duration, 2 * second, 20 * second},
 	{"master", "TicketTime", duration, 10 * second, 20 * second},
-	{"master", "initialCapability", "int", 2, 2}, // only with the feature upgrade
 	{"master", "batchMax", "int", 1, 4},
 	{"master/feature/reclaim", "basesEvery", duration, second, 10 * second},
 	{"master/feature/reclaim", "smallLayer", "uint64", 0, 0},

@@ -19,8 +19,6 @@ type proofs struct {
 	vanished    []replica // files that a power loss has removed from an in-sync replica
 	failed      []Disk    // that have lost unsynced writes or their content, and may not be resynchronized yet
 	noCatalog   []Disk    // whose damaged catalog may not be rebuilt yet
-	upgrading   bool
-	undigested  map[string]bool // the files from before the end of the upgrade
 	inSync      map[ashlar.PGID][]Disk
 	left        map[member]ashlar.Epoch // the epoch in which a replica has last left the in-sync set
 	// alone has, for a replica that is not in sync, the files that another disk had changed without it when that disk crashed.
@@ -94,22 +92,6 @@ func changedEpoch(d Disk, name string) (ashlar.Epoch, error) {
 	var b [8]byte
 	_, err = ReadAround(f, b[:], changedAt, 0)
 	return ashlar.Epoch(le.Uint64(b[:])), errors.Join(err, f.Close())
-}
-
-// BeginUpgrade says that the disks store no content digests yet.
-func (t *Tracker) BeginUpgrade() { t.upgrading = true }
-
-// FinishUpgrade says that new files get content digests from now on.
-func (t *Tracker) FinishUpgrade() (err error) {
-	t.upgrading, t.undigested = false, map[string]bool{}
-	for _, d := range t.disks() {
-		names, lerr := listChunks(d, func(ashlar.PGID) bool { return true })
-		for _, name := range names {
-			t.undigested[name] = true
-		}
-		err = errors.Join(err, lerr)
-	}
-	return err
 }
 
 // LoseCatalog records damage of a disk's catalog.
@@ -221,14 +203,10 @@ func (t *Tracker) Resynchronized() {
 
 // canProve reports whether the disk that has lost a file's records can know that another disk is current.
 func (t *Tracker) canProve(lost replica, other Disk) bool {
-	failed, inSync := slices.Contains(t.failed, other), slices.Contains(t.inSync[lost.group], other)
 	if slices.Contains(t.noCatalog, lost.disk) {
-		return !failed && inSync
+		return !slices.Contains(t.failed, other) && slices.Contains(t.inSync[lost.group], other)
 	}
-	// A disk that was never in sync has no epoch. It can still confirm the bytes under a lost record.
-	neverInSync := !inSync && t.left[member{lost.group, other}] == 0
-	needsDigest := failed || neverInSync && len(lost.blocks) == 0
-	return !t.writtenWithout(lost, other) && (!needsDigest || !t.upgrading && !t.undigested[lost.name])
+	return !t.writtenWithout(lost, other)
 }
 
 // writtenWithout reports whether the disk of a lost file has crashed after it changed that file without another disk.

@@ -95,13 +95,6 @@ func losePower(disk int) step {
 	return func(t *Tracker, disks []Disk) error { return t.Fail(disks[disk], func() error { return nil }) }
 }
 
-func noDigests(t *Tracker, _ []Disk) error {
-	t.BeginUpgrade()
-	return nil
-}
-
-func finishUpgrade(t *Tracker, _ []Disk) error { return t.FinishUpgrade() }
-
 func secondLeaves(t *Tracker, disks []Disk) error { return t.SetInSync(7, 2, disks[:1]) }
 
 // secondLeftEarlier has the files written after the second disk has left the in-sync set.
@@ -153,47 +146,44 @@ func testLastCopy(t *testing.T, rot func(disk int, off int64) step) {
 		destroyed [2]bool
 		repaired  bool // the first disk needs no repair
 	}{
-		"no fault":                       {"ab", current, nil, [2]bool{}, true},
-		"one copy":                       {"ab", current, []step{rot(0, firstBlock)}, [2]bool{}, false},
-		"one copy twice":                 {"ab", current, []step{rot(0, firstBlock), rot(0, firstBlock+512)}, [2]bool{}, false},
-		"both copies":                    {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock)}, [2]bool{true}, true},
-		"different blocks":               {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock+blockSize)}, [2]bool{}, false},
-		"a record and the other copy":    {"ab", current, []step{rot(0, recordsStart), rot(1, firstBlock)}, [2]bool{}, false},
-		"a record and the other header":  {"ab", current, []step{rot(0, recordsStart), rot(1, 70)}, [2]bool{true, true}, true},
-		"outdated replica has it":        {"ax", outdated, []step{rot(0, firstBlock)}, [2]bool{}, false},
-		"outdated replica lacks it":      {"xb", outdated, []step{rot(0, firstBlock)}, [2]bool{true}, true},
-		"only current record":            {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"a file lost alone":              {"ab", current, []step{secondLeftEarlier, loseUnsyncedFile}, [2]bool{}, true},
-		"the same, and its catalog":      {"ab", current, []step{secondLeftEarlier, loseUnsyncedFile, loseCatalog(0)}, [2]bool{true, true}, true},
-		"the same, but by a rollback":    {"ab", current, []step{secondLeftEarlier, lose(0), loseCatalog(0)}, [2]bool{}, true},
-		"the same, but up to date":       {"ab", current, []step{secondLeaves, loseUnsyncedFile, loseCatalog(0)}, [2]bool{}, true},
-		"the same, but not alone":        {"ab", current, []step{loseUnsyncedFile, loseCatalog(0)}, [2]bool{}, true},
-		"a record and its catalog":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{}, false},
-		"the same, and an absence":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
-		"both lose power at once":        {"ab", current, []step{losePower(1), losePower(0), secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
-		"one after the other":            {"ab", current, []step{losePower(1), secondLeaves, losePower(0), rot(0, recordsStart)}, [2]bool{}, false},
-		"written alone":                  {"ab", current, []step{secondLeftEarlier, rot(0, recordsStart)}, [2]bool{}, false},
-		"a crash, and a return":          {"ab", current, []step{secondLeftEarlier, losePower(0), secondReturns, secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
-		"written alone, and a crash":     {"ab", current, []step{secondLeftEarlier, losePower(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"the catalog first":              {"ab", current, []step{secondLeaves, loseCatalog(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"a rebuilt catalog":              {"ab", current, []step{loseCatalog(0), resynchronized, secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
-		"a resynchronized disk":          {"ab", current, []step{noDigests, losePower(1), resynchronized, rot(0, recordsStart)}, [2]bool{}, false},
-		"a file from before the upgrade": {"ab", current, []step{noDigests, finishUpgrade, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
-		"a file from after the upgrade":  {"ab", current, []step{noDigests, rename(chunkName, "/disk/new"), finishUpgrade, rename("/disk/new", chunkName), rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
-		"a file that was never synced":   {"ab", current, []step{rot(0, firstBlock), loseUnsyncedHeader(0)}, [2]bool{}, true},
-		"a zeroed header":                {"ab", current, []step{zeroHeader}, [2]bool{}, false},
-		"a file on one disk":             {"ab", current, []step{onlySecondHasIt, loseCatalog(0)}, [2]bool{}, true},
-		"the same, and that one leaves":  {"ab", current, []step{onlySecondHasIt, loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
-		"a file on a syncing disk":       {"ab", current, []step{secondLeftEarlier, onlySecondHasIt, loseCatalog(0)}, [2]bool{true, true}, true},
-		"an old file on that disk":       {"ab", current, []step{secondLeaves, onlySecondHasIt, loseCatalog(0)}, [2]bool{}, true},
-		"a record and another catalog":   {"ab", current, []step{rot(0, recordsStart), loseCatalog(1)}, [2]bool{}, false},
-		"a record and a power loss":      {"ab", current, []step{rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
-		"the same without digests":       {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
-		"the power loss first":           {"ab", current, []step{noDigests, losePower(1), rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"a block without digests":        {"ab", current, []step{noDigests, rot(0, firstBlock), losePower(1)}, [2]bool{}, false},
-		"its own power loss":             {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(0)}, [2]bool{}, false},
-		"the other disk is lost":         {"ab", current, []step{rot(0, firstBlock), lose(1)}, [2]bool{true}, true},
-		"the product deletes it":         {"ab", current, []step{rot(0, firstBlock), productDeletes(1), lose(0)}, [2]bool{}, true},
+		"no fault":                      {"ab", current, nil, [2]bool{}, true},
+		"one copy":                      {"ab", current, []step{rot(0, firstBlock)}, [2]bool{}, false},
+		"one copy twice":                {"ab", current, []step{rot(0, firstBlock), rot(0, firstBlock+512)}, [2]bool{}, false},
+		"both copies":                   {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock)}, [2]bool{true}, true},
+		"different blocks":              {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock+blockSize)}, [2]bool{}, false},
+		"a record and the other copy":   {"ab", current, []step{rot(0, recordsStart), rot(1, firstBlock)}, [2]bool{}, false},
+		"a record and the other header": {"ab", current, []step{rot(0, recordsStart), rot(1, 70)}, [2]bool{true, true}, true},
+		"outdated replica has it":       {"ax", outdated, []step{rot(0, firstBlock)}, [2]bool{}, false},
+		"outdated replica lacks it":     {"xb", outdated, []step{rot(0, firstBlock)}, [2]bool{true}, true},
+		"only current record":           {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"a file lost alone":             {"ab", current, []step{secondLeftEarlier, loseUnsyncedFile}, [2]bool{}, true},
+		"the same, and its catalog":     {"ab", current, []step{secondLeftEarlier, loseUnsyncedFile, loseCatalog(0)}, [2]bool{true, true}, true},
+		"the same, but by a rollback":   {"ab", current, []step{secondLeftEarlier, lose(0), loseCatalog(0)}, [2]bool{}, true},
+		"the same, but up to date":      {"ab", current, []step{secondLeaves, loseUnsyncedFile, loseCatalog(0)}, [2]bool{}, true},
+		"the same, but not alone":       {"ab", current, []step{loseUnsyncedFile, loseCatalog(0)}, [2]bool{}, true},
+		"a record and its catalog":      {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{}, false},
+		"the same, and an absence":      {"ab", current, []step{rot(0, recordsStart), loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
+		"both lose power at once":       {"ab", current, []step{losePower(1), losePower(0), secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
+		"one after the other":           {"ab", current, []step{losePower(1), secondLeaves, losePower(0), rot(0, recordsStart)}, [2]bool{}, false},
+		"written alone":                 {"ab", current, []step{secondLeftEarlier, rot(0, recordsStart)}, [2]bool{}, false},
+		"a crash, and a return":         {"ab", current, []step{secondLeftEarlier, losePower(0), secondReturns, secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
+		"written alone, and a crash":    {"ab", current, []step{secondLeftEarlier, losePower(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"the catalog first":             {"ab", current, []step{secondLeaves, loseCatalog(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"a rebuilt catalog":             {"ab", current, []step{loseCatalog(0), resynchronized, secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
+		"a resynchronized disk":         {"ab", current, []step{losePower(1), resynchronized, rot(0, recordsStart)}, [2]bool{}, false},
+		"a file that was never synced":  {"ab", current, []step{rot(0, firstBlock), loseUnsyncedHeader(0)}, [2]bool{}, true},
+		"a zeroed header":               {"ab", current, []step{zeroHeader}, [2]bool{}, false},
+		"a file on one disk":            {"ab", current, []step{onlySecondHasIt, loseCatalog(0)}, [2]bool{}, true},
+		"the same, and that one leaves": {"ab", current, []step{onlySecondHasIt, loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
+		"a file on a syncing disk":      {"ab", current, []step{secondLeftEarlier, onlySecondHasIt, loseCatalog(0)}, [2]bool{true, true}, true},
+		"an old file on that disk":      {"ab", current, []step{secondLeaves, onlySecondHasIt, loseCatalog(0)}, [2]bool{}, true},
+		"a record and another catalog":  {"ab", current, []step{rot(0, recordsStart), loseCatalog(1)}, [2]bool{}, false},
+		"a record and a power loss":     {"ab", current, []step{rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
+		"the power loss first":          {"ab", current, []step{losePower(1), rot(0, recordsStart)}, [2]bool{}, false},
+		"a block and a power loss":      {"ab", current, []step{rot(0, firstBlock), losePower(1)}, [2]bool{}, false},
+		"its own power loss":            {"ab", current, []step{rot(0, recordsStart), losePower(0)}, [2]bool{}, false},
+		"the other disk is lost":        {"ab", current, []step{rot(0, firstBlock), lose(1)}, [2]bool{true}, true},
+		"the product deletes it":        {"ab", current, []step{rot(0, firstBlock), productDeletes(1), lose(0)}, [2]bool{}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			disks := []Disk{newDisk(t, "ab", current), newDisk(t, c.second, c.epoch)}
@@ -364,29 +354,24 @@ func TestOnlyAReportedPowerLossOfTheOnlyInSyncReplicaExplainsATornBlock(t *testi
 	}
 }
 
-func TestADiskThatWasNeverInSyncReplacesALostFileOnlyByADigest(t *testing.T) {
+func TestADiskThatWasNeverInSyncReplacesALostFileByADigest(t *testing.T) {
 	thirdJoins := func(t *Tracker, disks []Disk) error { return t.SetInSync(7, 1, disks) }
 	thirdLeaves := func(t *Tracker, disks []Disk) error { return t.SetInSync(7, 2, disks[:2]) }
-	for name, c := range map[string]struct {
-		steps     []step
-		destroyed bool
-	}{
-		"no digest":               {[]step{noDigests, vanish, losePower(1)}, true},
-		"an older file":           {[]step{noDigests, finishUpgrade, losePower(1), vanish}, true},
-		"a digest":                {[]step{vanish, losePower(1)}, false},
-		"no power loss":           {[]step{noDigests, vanish}, false},
-		"the bytes remain":        {[]step{noDigests, rot(0, recordsStart), losePower(1)}, false},
-		"a disk that is in sync":  {[]step{noDigests, thirdJoins, vanish, losePower(1)}, false},
-		"a disk that was in sync": {[]step{noDigests, thirdJoins, thirdLeaves, vanish, losePower(1)}, false},
+	for name, steps := range map[string][]step{
+		"a power loss":            {vanish, losePower(1)},
+		"no power loss":           {vanish},
+		"the bytes remain":        {rot(0, recordsStart), losePower(1)},
+		"a disk that is in sync":  {thirdJoins, vanish, losePower(1)},
+		"a disk that was in sync": {thirdJoins, thirdLeaves, vanish, losePower(1)},
 	} {
 		disks := []Disk{newDisk(t, "ab", 1), newDisk(t, "ab", 1), newDisk(t, "ab", 1)}
 		tracker := NewTracker(func() []Disk { return disks }, func(Block) {})
 		must(t, tracker.SetInSync(7, 0, disks[:2]))
-		for _, s := range c.steps {
+		for _, s := range steps {
 			must(t, s(tracker, disks))
 		}
-		if tracker.DestroyedInChunk(7, 2) != c.destroyed {
-			t.Errorf("%s: destroyed is %v", name, !c.destroyed)
+		if tracker.DestroyedInChunk(7, 2) {
+			t.Errorf("%s: the chunk counts as destroyed", name)
 		}
 	}
 }

@@ -5,7 +5,6 @@ package balance
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -21,16 +20,12 @@ const (
 	// use a small part of one CPU. A cluster with fewer than 5000 groups gets no pause.
 	pausePerGroup = 20 * time.Microsecond
 	pauseUnit     = 100 * time.Millisecond
-	// upgradedFor is how long a probe of the masters stays valid.
-	upgradedFor = 5 * time.Second
 )
 
 type balancer struct {
 	l         leader.Leader
 	term      *leader.Term
 	handovers handovers
-	probing   atomic.Bool
-	upgraded  atomic.Pointer[clock.Time] // when all masters last responded as 0.9.0 or later does
 
 	// Only the task uses these fields.
 	planner   placement.Planner
@@ -67,8 +62,7 @@ func (f *balancer) round(ctx context.Context) error {
 	}
 
 	// Planning is slow, so it runs outside of a transaction. Each batch checks its changes again.
-	facts, upgraded := f.l.Facts(v), f.upgraded.Load()
-	facts.OldMasters = upgraded == nil || now.Sub(*upgraded) > upgradedFor
+	facts := f.l.Facts(v)
 	for _, p := range v.Pools {
 		if r, _ := v.NextRaise(facts, p); r != nil {
 			return f.raise(ctx, r) // the plan must be made for the new settings
@@ -82,10 +76,7 @@ func (f *balancer) round(ctx context.Context) error {
 		}
 	}
 
-	// The remaining steps wait for other nodes, so they must not delay the next round.
-	if plan.Limited && f.probing.CompareAndSwap(false, true) {
-		f.l.Go(func() { defer f.probing.Store(false); f.probeMasters(ctx) })
-	}
+	// A handover waits for other nodes, so it must not delay the next round.
 	for _, q := range plan.Yields {
 		if f.handovers.begin(q.Group) {
 			f.l.Go(func() { defer f.handovers.end(q.Group); f.handOver(ctx, q) })
@@ -104,13 +95,4 @@ func (f *balancer) raise(ctx context.Context, r *placement.Raise) error {
 		what := fmt.Sprintf("changed automatically: replicas %d, write-min %d", r.To.Replicas, r.To.WriteMin)
 		return "raise pool " + r.Pool.Name, f.term.Events(tx, nil).Add(wire.Event{Kind: wire.EventPool, Subject: r.Pool.Name, What: what})
 	})
-}
-
-// probeMasters checks whether all masters can lead a cluster with many groups. Such masters know GetStatusPage.
-func (f *balancer) probeMasters(ctx context.Context) {
-	asked := f.term.Clock.Now()
-	if old, unknown := leader.ProbeMasters(ctx, f.l, &wire.GetStatusPage{}, &wire.StatusReply{}); !old && !unknown {
-		f.upgraded.Store(&asked)
-		f.term.Wakeups.Placement.Notify()
-	}
 }

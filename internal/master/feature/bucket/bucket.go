@@ -45,11 +45,11 @@ func New(l leader.Leader) *Manager {
 func (f *Manager) Feature() leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
-			{Request: &wire.CreateBucket{}, Audit: audit.Bucket, Needs: capabilityToCreate},
+			{Request: &wire.CreateBucket{}, Audit: audit.Bucket},
 			{Request: &wire.SetBucket{}, Audit: audit.Bucket},
 			{Request: &wire.SetBucketUser{}, Audit: audit.None}, // follows the change of a key, which has an event
 			{Request: &wire.DeleteBucket{}, Audit: audit.Bucket},
-			{Request: &wire.ImportBucket{}, Audit: audit.Bucket, Needs: func(wire.Message) wire.Capability { return wire.CapabilityBucketSnapshots }},
+			{Request: &wire.ImportBucket{}, Audit: audit.Bucket},
 			{Request: &wire.ListBuckets{}, Serve: f.listBuckets},
 		},
 		Tasks: []leader.Task{
@@ -64,16 +64,7 @@ func (f *Manager) Feature() leader.Feature {
 	}
 }
 
-// capabilityToCreate returns the capability that the settings of a new bucket need.
-func capabilityToCreate(m wire.Message) (c wire.Capability) {
-	for _, d := range m.(*wire.CreateBucket).Documents.Documents {
-		c = max(c, wire.BucketCapability(d.Value))
-	}
-	return c
-}
-
-// listBuckets serves wire.ListBuckets without a session. Clients also send it to every master
-// before they create a bucket, to find the masters of older releases.
+// listBuckets serves wire.ListBuckets without a session.
 func (f *Manager) listBuckets(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
 		return namespace.ListBuckets(tx, r.Msg.(*wire.ListBuckets))

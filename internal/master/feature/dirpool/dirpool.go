@@ -40,7 +40,7 @@ func New(l leader.Leader, allowanceTime time.Duration) leader.Feature {
 	f := &manager{l: l, allowanceTime: allowanceTime, searching: make(chan struct{}, 1), users: map[namespace.ExtraPool]ashlar.Inode{}}
 	return leader.Feature{
 		Operations: []leader.Operation{
-			{Request: &wire.AssignPool{}, Needs: needs, Validate: validate, InSession: f.assign, Audit: audit.Event(assignEvent)},
+			{Request: &wire.AssignPool{}, InSession: f.assign, Audit: audit.Event(assignEvent)},
 			{Request: &wire.ReleasePool{}, InSession: f.releasePool},
 		},
 		Tasks: []leader.Task{{
@@ -51,17 +51,6 @@ func New(l leader.Leader, allowanceTime time.Duration) leader.Feature {
 			}),
 		}},
 	}
-}
-
-func needs(m wire.Message) wire.Capability {
-	if m.(*wire.AssignPool).Pool == "" {
-		return 0
-	}
-	return wire.CapabilityDirectoryPools
-}
-
-func validate(tx meta.Tx, o *wire.Operation) error {
-	return namespace.CheckAssignment(tx, &o.Cred, o.Body.(*wire.AssignPool))
 }
 
 func assignEvent(tx meta.Tx, m *wire.AssignPool) wire.Event {

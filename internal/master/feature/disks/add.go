@@ -59,7 +59,7 @@ func (f *manager) open(ctx context.Context, n *placement.Node, q *wire.AddDisk, 
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, ashlar.Unsupported):
-		err = refuse(q, ashlar.Busy, "the node runs without the chunkserver role, or with a release before 0.13.0; upgrade the node, or add the disk to its ashlar.toml")
+		err = refuse(q, ashlar.Busy, "the node runs without the chunkserver role; give it that role, and add the disk to its ashlar.toml")
 	case ashlar.KindOf(err).Retryable():
 		err = refuse(q, ashlar.Busy, "the node does not respond (%s); start it, and run the command again", err.Error())
 	}

@@ -149,12 +149,11 @@ func (a *Archiver) Disks() (disks []wire.UUID) {
 
 // NeedsBackup reports whether a backup would start the archive, complete a copy of it, or let it shrink.
 func (a *Archiver) NeedsBackup() bool {
-	ok, err := leader.Query(a.l, supported)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return ok && err == nil && (a.record.Backup == 0 || slices.ContainsFunc(a.streams, func(s *stream) bool {
+	return a.record.Backup == 0 || slices.ContainsFunc(a.streams, func(s *stream) bool {
 		return s.err == nil && s.state.Last > a.record.Backup && (s.state.Crowded || !s.isComplete())
-	}))
+	})
 }
 
 // Status describes the archive.

@@ -42,10 +42,6 @@ func newCluster(t *testing.T) *cluster {
 	for _, addr := range addrs {
 		c.logs[addr] = &backupfile.Log{FS: vfs.NewMem(), Path: "/log", Limit: 1 << 30, Fits: func(uint64) bool { return true }}
 	}
-	c.MustChange(func(tx meta.Tx) error {
-		key.StoreNumber(tx, key.Capability(), uint64(wire.CapabilityLogArchive))
-		return nil
-	})
 	c.applied.Store(10)
 	c.a = New(c, c)
 	(&leader.Runner{Leader: c, Ready: func() bool { return true }}).Start(c.a.Feature().Tasks[0])

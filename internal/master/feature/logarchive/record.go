@@ -24,11 +24,6 @@ func (r *record) Fields(c *wire.Codec) {
 	wire.List(c, &r.Disks, disksMax, func(c *wire.Codec, id *wire.UUID) { wire.Fixed(c, id[:]) })
 }
 
-func supported(tx meta.Tx) (bool, error) {
-	active, err := key.ActiveCapability(tx)
-	return active >= wire.CapabilityLogArchive, err
-}
-
 // BeginBackup moves the archive to the disks of a backup that is about to begin. The first call starts the archive.
 func (a *Archiver) BeginBackup(ctx context.Context, disks []wire.UUID) error {
 	disks = disks[:min(len(disks), disksMax)]
@@ -43,9 +38,6 @@ func (a *Archiver) EndBackup(ctx context.Context, index uint64) error {
 func (a *Archiver) change(ctx context.Context, edit func(*record)) error {
 	defer a.changed.Notify()
 	err := a.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		if ok, err := supported(tx); !ok || err != nil {
-			return "", err
-		}
 		var r record
 		if _, err := key.Load(tx, key.LogArchive(), &r); err != nil {
 			return "", err

@@ -92,10 +92,7 @@ func (f *manager) describeReplica(ctx context.Context, v *placement.View, d ashl
 	ctx, cancel := context.WithTimeout(ctx, leader.CallTimeout)
 	defer cancel()
 	node := v.Nodes[v.Disks[d].Node]
-	switch err = f.l.Call(ctx, node.Addr, &wire.DescribeReplica{Disk: d, Group: g}, &info); {
-	case errors.Is(err, ashlar.Unsupported):
-		err = ashlar.E("inspect the older replicas on", ashlar.Version, "node "+node.Name, errors.New("upgrade this node to 0.7.0 or later first"))
-	case err != nil:
+	if err = f.l.Call(ctx, node.Addr, &wire.DescribeReplica{Disk: d, Group: g}, &info); err != nil {
 		err = ashlar.E("inspect the older replicas on", ashlar.NotReady, "node "+node.Name, err)
 	}
 	return info, err
@@ -179,10 +176,7 @@ func (f *manager) restoreStacks(ctx context.Context, page *dataloss.StackPage) e
 			return ashlar.E(op, ashlar.NotExist, subject, nil)
 		}
 		node, reply := v.Nodes[d.Node], new(wire.LayerPage)
-		switch err := f.l.Call(ctx, node.Addr, &wire.RestoreStacks{Disk: d.UUID, Group: r.ID, Epoch: r.Epoch, Layers: r.Layers}, reply); {
-		case errors.Is(err, ashlar.Unsupported):
-			return ashlar.E(op, ashlar.Version, subject, fmt.Errorf("upgrade node %s to 0.8.0 or later first", node.Name))
-		case err != nil:
+		if err := f.l.Call(ctx, node.Addr, &wire.RestoreStacks{Disk: d.UUID, Group: r.ID, Epoch: r.Epoch, Layers: r.Layers}, reply); err != nil {
 			return ashlar.E(op, ashlar.Busy, subject, fmt.Errorf("%s; make sure that node %s runs with this disk, and repeat the command", status.OneLine(err), node.Name))
 		}
 		r.Unmerged = reply.Stacks

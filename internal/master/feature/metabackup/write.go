@@ -78,7 +78,7 @@ func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (
 	onDisks := slices.DeleteFunc(slices.Clone(stored), func(p *backupPlace) bool { return slices.Contains(extra, p) })
 	switch {
 	case len(disks) == 0:
-		failures = append(failures, errors.New("no data disk can store it: the disks are down or unusable, or their nodes are older than 0.7.0"))
+		failures = append(failures, errors.New("no data disk can store it: the disks are down or unusable"))
 	case countNodes(onDisks) < min(backupNodesMin, countNodes(disks)), len(stored)-len(onDisks) < len(extra):
 		failures = append(failures, b.failures...)
 	}

@@ -25,8 +25,6 @@ const (
 	// client counts as at least lapsedStateMin, which also bounds their number.
 	lapsedStateMax = 1 << 20
 	lapsedStateMin = 256
-	// invalidBatch is how many invalid lapses one sweep deletes.
-	invalidBatch = 256
 )
 
 // The reasons for removing a lapsed client, as the event log states them.
@@ -85,10 +83,7 @@ type lapsedClient struct {
 // sweepLapsed removes the lapsed clients that keep a lock request waiting, are too old, or exceed
 // lapsedStateMax. known is the result of the previous sweep, which saves counting again.
 func (f *Manager) sweepLapsed(ctx context.Context, known map[wire.Lapse]lapsedClient) (map[wire.Lapse]lapsedClient, error) {
-	all, invalid, err := f.lapsedClients(known)
-	if err == nil && len(invalid) > 0 {
-		err = f.deleteInvalidLapses(ctx, invalid[:min(len(invalid), invalidBatch)])
-	}
+	all, err := f.lapsedClients(known)
 	if err != nil || len(all) == 0 {
 		return nil, err
 	}
@@ -125,11 +120,11 @@ func (f *Manager) sweepLapsed(ctx context.Context, known map[wire.Lapse]lapsedCl
 	return known, nil
 }
 
-// lapsedClients returns all lapsed clients, and the IDs that have an invalid lapse.
-func (f *Manager) lapsedClients(known map[wire.Lapse]lapsedClient) (all []lapsedClient, invalid []ashlar.SessionID, err error) {
+// lapsedClients returns all lapsed clients.
+func (f *Manager) lapsedClients(known map[wire.Lapse]lapsedClient) (all []lapsedClient, err error) {
 	err = f.l.Read(func(tx meta.Tx) (err error) {
 		var lapses []wire.Lapse
-		if lapses, invalid, err = meta.Tenants(tx).Lapses(0, math.MaxInt); err != nil {
+		if lapses, err = meta.Tenants(tx).Lapses(0, math.MaxInt); err != nil {
 			return err
 		}
 		for _, lapse := range lapses {
@@ -149,23 +144,7 @@ func (f *Manager) lapsedClients(known map[wire.Lapse]lapsedClient) (all []lapsed
 		}
 		return nil
 	})
-	return all, invalid, err
-}
-
-// deleteInvalidLapses deletes lapses that a leader before 0.8.0 has left behind.
-func (f *Manager) deleteInvalidLapses(ctx context.Context, ids []ashlar.SessionID) error {
-	return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		for _, id := range ids {
-			_, lapsed, err := meta.Tenants(tx).Lapsed(id)
-			if err != nil {
-				return "", err
-			}
-			if !lapsed {
-				meta.Tenants(tx).DeleteLapse(id)
-			}
-		}
-		return "invalid lapses deleted", nil
-	})
+	return all, err
 }
 
 // surplus returns the clients that must go for the rest to fit a limit. It always takes the oldest

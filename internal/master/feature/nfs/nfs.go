@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -30,28 +29,12 @@ const (
 	tenantsWait = 30 * time.Second
 )
 
-// Sessions tracks which gateways watch for the recall of delegations.
-type Sessions interface {
-	// MarkRecalling notes that the session of an operation watches. It fails if the session is not live.
-	MarkRecalling(*wire.Operation) error
-	// AllRecalling reports whether all connected sessions of nodes watch whose names have a prefix.
-	AllRecalling(prefix string) bool
-}
-
 // Manager tracks NFS clients during one term.
 type Manager struct {
-	l        leader.Leader
-	term     *leader.Term
-	sessions Sessions
-	wanted   wanted.Table
-
-	delegations     *delegation.Table
-	gatewayPrefix   atomic.Pointer[string] // of the gateways' session names; nil until a gateway watches
-	firstWatch      leader.Signal
-	mastersSupport  atomic.Bool
-	oldMaster       atomic.Bool
-	gatewaysSupport atomic.Bool
-	lastSupported   clock.Time // only checkGateways uses it
+	l           leader.Leader
+	term        *leader.Term
+	wanted      wanted.Table
+	delegations *delegation.Table
 
 	// Only expireClients uses these fields.
 	swept    clock.Time
@@ -60,9 +43,9 @@ type Manager struct {
 }
 
 // New returns the Manager of a term.
-func New(l leader.Leader, sessions Sessions) *Manager {
+func New(l leader.Leader) *Manager {
 	t := l.Term()
-	return &Manager{l: l, term: t, sessions: sessions, delegations: delegation.New(t.Clock), lastSupported: t.Began}
+	return &Manager{l: l, term: t, delegations: delegation.New(t.Clock)}
 }
 
 // Feature declares the operations on client records and delegations, and their expiry.
@@ -81,8 +64,6 @@ func (f *Manager) Feature() leader.Feature {
 		},
 		Tasks: []leader.Task{
 			{Name: "remove expired NFS clients", Every: SweepEvery, Step: leader.Pass(f.expireClients)},
-			{Name: "check the masters for NFS delegations", Every: leader.ProbeEvery, Wake: f.firstWatch.Subscribe(), Step: leader.Pass(f.probeMasters)},
-			{Name: "check the gateways for NFS delegations", Every: gatewayCheckEvery, Wake: f.firstWatch.Subscribe(), Step: leader.Pass(f.checkGateways)},
 		},
 	}
 }

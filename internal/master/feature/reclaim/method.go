@@ -3,7 +3,6 @@ package reclaim
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -95,8 +94,7 @@ func (f *Reclaimer) measure(ctx context.Context, groups []ashlar.PGID, layer ash
 		}
 		var size wire.LayerSize
 		req := &wire.MeasureLayer{Group: id, Epoch: g.Epoch, Term: f.term.Number, Layer: layer, Limit: limit - min(limit, sum.Cost)}
-		// A release before 0.12.0 answers Unsupported, and merges only upwards.
-		if err := leader.CallNode(ctx, f.l, addr, req, &size); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		if err := leader.CallNode(ctx, f.l, addr, req, &size); err != nil {
 			return sum, false, leader.GroupFailure(id, err)
 		}
 		sum.Cost, sum.Coverage = sum.Cost+size.Cost, sum.Coverage+size.Coverage

@@ -49,33 +49,13 @@ func New(l leader.Leader) *Watcher { return &Watcher{l: l, term: l.Term()} }
 func (d *Watcher) Feature() leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
-			{Request: &wire.PutDocuments{}, Audit: audit.Documents, Needs: capabilityOf, InSession: d.putDocuments},
+			{Request: &wire.PutDocuments{}, Audit: audit.Documents},
 			{Request: &wire.ListDocuments{}, Serve: d.listDocuments},
 			leader.Anywhere(&wire.WatchDocuments{}, d.watchDocuments),
 			leader.Anywhere(&wire.WatchDocumentNames{}, d.watchNames),
 		},
 		Load: d.load,
 	}
-}
-
-// capabilityOf returns the capability that a leader needs to enforce some records.
-func capabilityOf(m wire.Message) (c wire.Capability) {
-	for _, d := range m.(*wire.PutDocuments).Documents {
-		switch {
-		case d.Delete:
-		case d.Name == wire.RetentionDocument:
-			c = max(c, wire.CapabilityS3Rights)
-		case d.Name == wire.ProxiesDocument:
-			c = max(c, wire.CapabilityS3Access)
-		case d.Name == wire.EncryptionDocument:
-			c = max(c, wire.CapabilityEncryption)
-		case strings.HasPrefix(d.Name, wire.ImageTargetDocuments):
-			c = max(c, wire.CapabilityProvisioning)
-		case strings.HasPrefix(d.Name, wire.BucketDocuments):
-			c = max(c, wire.BucketCapability(d.Value))
-		}
-	}
-	return c
 }
 
 func (d *Watcher) load(tx meta.Tx) (err error) {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/master/leader"
@@ -25,12 +26,16 @@ type Registry struct {
 	l        leader.Leader
 	term     *leader.Term
 	masters  func() []string
+	peers    func() []*rpc.Peer
 	releases upgrade.Tracker
+	// notReady is the answer to all requests until [Registry.Convert] has finished, and then nil.
+	notReady atomic.Pointer[error]
 }
 
-// New returns the Registry of a term. masters returns the names of the masters, and must not wait.
-func New(l leader.Leader, masters func() []string) *Registry {
-	return &Registry{l: l, term: l.Term(), masters: masters}
+// New returns the Registry of a term. masters returns the names of the masters, and peers returns the
+// processes that are connected to this master. Neither may wait.
+func New(l leader.Leader, masters func() []string, peers func() []*rpc.Peer) *Registry {
+	return &Registry{l: l, term: l.Term(), masters: masters, peers: peers}
 }
 
 // Feature declares the activation of capabilities. It keeps an outdated master from leading.
@@ -40,14 +45,8 @@ func (f *Registry) Feature() leader.Feature {
 			{Request: &wire.Activate{}, Serve: f.activate},
 			{Request: &wire.GetCapability{}, Serve: f.activeCapability},
 		},
-		Tasks: []leader.Task{
-			{Name: "record the releases of the nodes", Every: saveEvery, Step: leader.Pass(f.saveReleases)},
-			{Name: "convert the metadata of an earlier release", Every: saveEvery, Step: leader.Pass(f.retryMigrations)},
-		},
-		Load: func(tx meta.Tx) error {
-			f.releases.Announce(f.term.Leader, wire.ThisBuild())
-			return upgrade.Check(tx, f.term.Leader, wire.ThisBuild())
-		},
+		Tasks: []leader.Task{{Name: "record the releases of the nodes", Every: saveEvery, Step: leader.Pass(f.saveReleases)}},
+		Load:  f.load,
 		Status: func(tx meta.Tx, facts *status.Facts) (err error) {
 			if facts.Releases, err = f.nodeReleases(tx); err == nil {
 				facts.Capability, err = key.ActiveCapability(tx)
@@ -57,21 +56,36 @@ func (f *Registry) Feature() leader.Feature {
 	}
 }
 
+func (f *Registry) load(tx meta.Tx) error {
+	f.releases.Announce(f.term.Leader, wire.ThisBuild())
+	if err := upgrade.Check(tx, f.term.Leader, wire.ThisBuild()); err != nil {
+		return err
+	}
+	pending, err := upgrade.Pending(tx)
+	if pending {
+		f.refuseRequests(errConverting)
+	}
+	return err
+}
+
 // Announce notes the release of a node.
 func (f *Registry) Announce(node *rpc.Peer) { f.releases.Announce(node.Name, node.Build) }
 
 // Admit notes the release of a node, and refuses the node if it lacks the active capability.
-// Clients of all releases are served.
+// It refuses all requests until the metadata is converted.
 func (f *Registry) Admit(r *rpc.Request) error {
 	name, build := r.Peer.Name, r.Peer.Build
 	if r.Peer.Role == wire.RoleNode {
 		f.releases.Announce(name, build)
 	}
+	if err := f.notReady.Load(); err != nil {
+		return *err
+	}
 	if build.Capability >= wire.LatestCapability {
 		return nil
 	}
-	// A node's services connect as clients with the name "SERVICE NODE". An old S3 gateway, for example,
-	// would not enforce the newer rights of keys. It is refused even before its node has sent a request.
+	// A node's services connect as clients with the name "SERVICE NODE". An outdated gateway
+	// would not enforce newer rules, so it is refused even before its node has sent a request.
 	if open, ok := r.Msg.(*wire.SessionOpen); r.Peer.Role != wire.RoleNode && (!ok || open.Process == 0) {
 		name = name[strings.LastIndexByte(name, ' ')+1:]
 		if build, ok = f.releases.Announced(name); !ok || name == r.Peer.Name {
@@ -109,19 +123,6 @@ func (f *Registry) saveReleases(ctx context.Context) error {
 	})
 }
 
-// Migrate is the transaction that runs the pending migrations.
-func Migrate(tx meta.Tx, env *meta.Env) (note string, err error) {
-	return "metadata migrated", upgrade.Migrate(tx, env.Now)
-}
-
-// retryMigrations runs the migrations if they have failed at the start of the term.
-func (f *Registry) retryMigrations(ctx context.Context) error {
-	if done, err := leader.Query(f.l, func(tx meta.Tx) (bool, error) { return upgrade.Migrated(tx) }); err != nil || done {
-		return err
-	}
-	return f.l.Change(ctx, Migrate)
-}
-
 // activeCapability serves wire.GetCapability.
 func (f *Registry) activeCapability(context.Context, *rpc.Request) (wire.Message, error) {
 	c, err := leader.Query(f.l, func(tx meta.Tx) (wire.Capability, error) { return key.ActiveCapability(tx) })
@@ -140,10 +141,15 @@ func (f *Registry) Require(ctx context.Context, by *rpc.Peer, c wire.Capability)
 		if err != nil {
 			return "", err
 		}
-		if activated, err := upgrade.Activate(tx, c, nodes); !activated || err != nil {
-			return "", err
-		}
-		e := wire.Event{Kind: wire.EventMetadata, Subject: "metadata", What: "upgraded: all nodes must run " + c.Since() + " or later"}
-		return "capability activated", f.term.Events(tx, by).Add(e)
+		return f.activateAmong(tx, by, c, nodes)
 	})
+}
+
+// activateAmong activates a capability that all of some nodes have, and adds the event.
+func (f *Registry) activateAmong(tx meta.Tx, by *rpc.Peer, c wire.Capability, nodes []upgrade.Node) (note string, _ error) {
+	if activated, err := upgrade.Activate(tx, c, nodes); !activated || err != nil {
+		return "", err
+	}
+	e := wire.Event{Kind: wire.EventMetadata, Subject: "metadata", What: "upgraded: all nodes must run " + c.Since() + " or later"}
+	return "capability activated", f.term.Events(tx, by).Add(e)
 }

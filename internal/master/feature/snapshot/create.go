@@ -68,9 +68,6 @@ func (f *manager) takeSnapshot(ctx context.Context, by *rpc.Peer, o *wire.Operat
 	if !errors.As(err, &need) {
 		return reply, err // a refusal, or the result of an earlier try (I-3)
 	}
-	if err := f.checkSnapshotSupport(ctx); err != nil {
-		return nil, err
-	}
 	err = f.l.ChangeCached(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
 		return "create /" + wire.SnapshotsDir, namespace.PrepareSnapshot(tx, env.Timestamp(), need)
 	})

@@ -3,7 +3,6 @@ package snapshot
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
@@ -47,7 +46,6 @@ func New(l leader.Leader, leases *leasing.Tables) leader.Feature {
 			{Name: "continue a rollback", Wake: f.changed.Subscribe(), Step: leader.Pass(f.continueRollbacks)},
 			{Name: "delete the extended attributes of deleted files", Step: leader.Batches(l, key.KindLeftXattrs, "extended attributes deleted",
 				func(tx meta.Tx, _ *meta.Env) (bool, error) { return namespace.DeleteLeftXattrs(tx) })},
-			{Name: "record that all masters support snapshots", Every: leader.ProbeEvery, Step: leader.Pass(f.probeMasters)},
 		},
 	}
 }
@@ -72,32 +70,6 @@ func (f *manager) listSnapshots(ctx context.Context, r *rpc.Request) (wire.Messa
 func (f *manager) checkWrite(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
 		return namespace.CheckWrite(tx, r.Msg.(*wire.CheckWrite))
-	})
-}
-
-// probeMasters checks the support for snapshots early, while all masters are up.
-func (f *manager) probeMasters(ctx context.Context) error {
-	if err := f.checkSnapshotSupport(ctx); !errors.Is(err, ashlar.Unsupported) {
-		return err
-	}
-	return nil
-}
-
-// checkSnapshotSupport refuses a snapshot unless every master can maintain it as the leader. The first positive
-// result is stored, so that a master that is down later does not prevent snapshots.
-func (f *manager) checkSnapshotSupport(ctx context.Context) error {
-	if stored, err := leader.Exists(f.l, key.SnapshotSupport()); err != nil || stored {
-		return err
-	}
-	switch old, unknown := leader.ProbeMasters(ctx, f.l, &wire.ListSnapshots{}, &wire.SnapshotList{}); {
-	case old:
-		return ashlar.E("create snapshot", ashlar.Unsupported, "", errors.New("a master runs a release before 0.10.0; upgrade all masters first"))
-	case unknown:
-		return ashlar.E("create snapshot", ashlar.Unsupported, "", errors.New("a master is down and may run a release before 0.10.0; start or remove it first (see `ashlar status`)"))
-	}
-	return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		key.StoreMark(tx, key.SnapshotSupport())
-		return "all masters support volume snapshots", nil
 	})
 }
 

@@ -24,22 +24,14 @@ func (f *Manager) settings() []leader.Operation {
 
 // row returns the row of a request. decide returns the tier's next settings, or refuses the request.
 func row[M wire.Message](f *Manager, request M, event func(meta.Tx, M) wire.Event, decide func(*tiering.Cluster, M) (placement.Tier, error)) leader.Operation {
-	next := func(tx meta.Tx, m M) (placement.Tier, error) {
-		v, err := placement.Load(tx)
-		if err != nil {
-			return placement.Tier{}, err
-		}
-		return decide(f.Cluster(v, f.l.Facts(v)), m)
-	}
 	return leader.Operation{
 		Request: request,
-		Needs:   func(wire.Message) wire.Capability { return wire.CapabilityTiers },
-		Validate: func(tx meta.Tx, o *wire.Operation) error {
-			_, err := next(tx, o.Body.(M))
-			return err
-		},
 		Apply: leader.Apply(func(tx meta.Tx, now int64, m M) (string, error) {
-			t, err := next(tx, m)
+			v, err := placement.Load(tx)
+			if err != nil {
+				return "", err
+			}
+			t, err := decide(f.Cluster(v, f.l.Facts(v)), m)
 			if err == nil {
 				tiering.Store(tx, now, t)
 			}

@@ -140,7 +140,7 @@ func (m *meter) ask(ctx context.Context) (again bool) {
 	}
 	wg.Wait()
 	for _, b := range m.batches {
-		again = again || b.err != nil && !errors.Is(b.err, ashlar.Unsupported)
+		again = again || b.err != nil
 	}
 	return again
 }

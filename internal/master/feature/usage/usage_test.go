@@ -240,11 +240,9 @@ func TestAnUnfinishedCountShowsTheCountersOfTheVolumes(t *testing.T) {
 func TestAGroupThatCannotBeMeasuredIsReported(t *testing.T) {
 	inWorld(t, noTrash, func(w *world, root ashlar.Inode) {
 		w.create(root, "file", 0, 100)
-		for _, cause := range []error{ashlar.Unsupported, ashlar.NotReady} {
-			w.beforeMeasure = func() error { return cause }
-			if u := w.want(byDirectory, "", "volume v 2 100 0"); u.MissingGroups != 1 {
-				t.Errorf("after %v, %d groups are missing", cause, u.MissingGroups)
-			}
+		w.beforeMeasure = func() error { return ashlar.NotReady }
+		if u := w.want(byDirectory, "", "volume v 2 100 0"); u.MissingGroups != 1 {
+			t.Errorf("%d groups are missing", u.MissingGroups)
 		}
 		w.beforeMeasure = func() error { w.beforeMeasure = nil; return ashlar.NotReady }
 		if u := w.want(byDirectory, "", "volume v 2 100 100"); u.MissingGroups != 0 {

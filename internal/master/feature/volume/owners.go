@@ -21,15 +21,6 @@ func countOwners(l leader.Leader) leader.Step {
 	})
 }
 
-// needsOwnerQuotas keeps older masters from leading, because they would not maintain the counters.
-// A removal cannot create a counter, so it does not end the possibility of a downgrade.
-func needsOwnerQuotas(m wire.Message) wire.Capability {
-	if m.(*wire.SetOwnerQuota).Set == wire.QuotaRemove {
-		return 0
-	}
-	return wire.CapabilityOwnerQuotas
-}
-
 func setOwnerQuotaEvent(tx meta.Tx, m *wire.SetOwnerQuota) wire.Event {
 	var d audit.Details
 	d.Addf(true, "%s", m.Owner)

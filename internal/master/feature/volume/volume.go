@@ -43,7 +43,7 @@ func New(l leader.Leader, opensKnown func() bool) leader.Feature {
 			{Request: &wire.DeleteVolume{}, Audit: audit.Event(deleteVolumeEvent), Wakes: changed},
 			{Request: &wire.SetQuota{}, Audit: audit.Event(setQuotaEvent), Wakes: changed},
 			{Request: &wire.GetQuotas{}, Serve: f.getQuotas},
-			{Request: &wire.SetOwnerQuota{}, Audit: audit.Event(setOwnerQuotaEvent), Wakes: changed, Needs: needsOwnerQuotas},
+			{Request: &wire.SetOwnerQuota{}, Audit: audit.Event(setOwnerQuotaEvent), Wakes: changed},
 			{Request: &wire.GetOwnerQuotas{}, Serve: f.getQuotas},
 			{Request: &wire.Origins{}, Serve: f.origins, NodesOnly: true},
 			{Request: &wire.FindLayerFile{}, Serve: f.findLayerFile, NodesOnly: true},

@@ -36,12 +36,10 @@ const (
 type all struct {
 	Revision uint64
 	Count    uint64
-	// Guarded gives the record version 2. See [ExcludeOldLeaders].
-	Guarded bool
 }
 
 func (r *all) Fields(c *wire.Codec) {
-	r.Guarded = key.Extended(c, r.Guarded)
+	key.VersionSince(c, 1, 2) // both have the same fields
 	wire.U64(c, &r.Revision)
 	wire.U64(c, &r.Count)
 }
@@ -262,18 +260,6 @@ func SkipRevisions(tx key.Tx, n uint64) error {
 		return err
 	}
 	a.Revision += n
-	key.Store(tx, key.Documents(), &a)
-	return nil
-}
-
-// ExcludeOldLeaders keeps masters before 0.12.0 from leading. Each of those releases reads the revision
-// before it leads, and hands over its leadership if it cannot. Followers neither read nor write the record.
-func ExcludeOldLeaders(tx key.Tx) error {
-	var a all
-	if _, err := key.Load(tx, key.Documents(), &a); err != nil {
-		return err
-	}
-	a.Guarded = true
 	key.Store(tx, key.Documents(), &a)
 	return nil
 }

@@ -27,9 +27,6 @@ func Summarized(dir ashlar.Inode) []byte { return u64key(KindSummarized, dir, 0)
 // Backfill is the progress of writing the summaries of a directory's existing files.
 func Backfill(dir ashlar.Inode) []byte { return u64key(KindBackfill, dir, 0) }
 
-// SummaryTerms exists only in metadata from before 0.16.0. A migration deletes it.
-func SummaryTerms() []byte { return make0(KindSummaryTerms, 0) }
-
 // Part is a part of a multipart upload.
 func Part(upload ashlar.Inode, number uint32) []byte {
 	return binary.BigEndian.AppendUint32(u64key(KindPart, upload, 4), number)

@@ -54,12 +54,12 @@ const (
 	KindMaster       Kind = 0x04 // a master's name and vote by member id
 	KindTerm         Kind = 0x05 // term of a leader -> its first index and nonce
 	KindPositions    Kind = 0x06 // present once a chunkserver has asked for a position
-	KindLockTerms    Kind = 0x07 // the terms whose leaders have all maintained expired-lock records
+	KindLockTerms    Kind = 0x07 // obsolete; a migration deletes it
 	KindBackup       Kind = 0x08 // settings and result of metadata backups
 	KindRestore      Kind = 0x09 // the last restore of the metadata
 	KindChanged      Kind = 0x0a // number -> a file that the last restore found changed
 	KindUnlisted     Kind = 0x0b // present if client keys without a record count as revoked
-	KindSummaryTerms Kind = 0x0f // the terms whose leaders have all maintained summarized directories
+	KindSummaryTerms Kind = 0x0f // obsolete; a migration deletes it
 	KindSession      Kind = 0x10 // a session
 	KindSessionNonce Kind = 0x11 // incarnation and nonce of an open -> session
 	KindResult       Kind = 0x12 // kept result of an operation (I-3)
@@ -70,7 +70,7 @@ const (
 	KindNote         Kind = 0x17 // tenant, key -> what its host keeps
 	KindSessionKey   Kind = 0x18 // session -> the key that it was opened with
 	KindLapse        Kind = 0x1c // tenant -> since when its client's lease has lapsed
-	KindDelegating   Kind = 0x1f // present once all masters support NFS delegations
+	KindDelegating   Kind = 0x1f // obsolete; a migration deletes it
 	KindPool         Kind = 0x20
 	KindPoolName     Kind = 0x21 // name -> pool
 	KindNode         Kind = 0x22
@@ -243,9 +243,6 @@ func Restore() []byte { return make0(KindRestore, 0) }
 // Changed is a file that the last restore found changed.
 func Changed(n uint64) []byte { return binary.BigEndian.AppendUint64(make0(KindChanged, 8), n) }
 
-// LockTerms is the span of terms in which locks can be reclaimed.
-func LockTerms() []byte { return make0(KindLockTerms, 0) }
-
 // Session is a session's record.
 func Session(id ashlar.SessionID) []byte { return u64key(KindSession, id, 0) }
 
@@ -295,9 +292,6 @@ func Delegations(ino ashlar.Inode) []byte { return u64key(KindDelegations, ino, 
 
 // ImageWriter is the last writer of a file that holds an image.
 func ImageWriter(ino ashlar.Inode) []byte { return u64key(KindImageWriter, ino, 0) }
-
-// Delegating is present once all masters support NFS delegations.
-func Delegating() []byte { return make0(KindDelegating, 0) }
 
 // Pool is a pool's record.
 func Pool(id uint32) []byte { return u32key(KindPool, id) }

@@ -10,7 +10,7 @@ import (
 
 // Kinds of volume snapshots in partition 0, since 0.10.0.
 const (
-	KindSnapshotSupport Kind = 0x80 // present once all masters support snapshots
+	KindSnapshotSupport Kind = 0x80 // obsolete; a migration deletes it
 	KindSnapshotting    Kind = 0x81 // present once any volume has had a snapshot
 	KindSnapshotState   Kind = 0x82 // volume -> the snapshot that changes are saved for
 	KindSnapshot        Kind = 0x83 // volume, slot -> a snapshot
@@ -54,9 +54,6 @@ func bucketCopy(volumeRoot, root ashlar.Inode, part uint8) []byte {
 
 // BucketCopyRoot returns the root of the bucket in a BucketCopy or BucketDocumentCopy key.
 func BucketCopyRoot(k []byte) ashlar.Inode { return ashlar.Inode(Tail64(k, 1)) }
-
-// SnapshotSupport is present once all masters support volume snapshots.
-func SnapshotSupport() []byte { return make0(KindSnapshotSupport, 0) }
 
 // Snapshotting is present once any volume has had a snapshot.
 func Snapshotting() []byte { return make0(KindSnapshotting, 0) }

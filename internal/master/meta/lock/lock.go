@@ -70,8 +70,6 @@ type Env struct {
 	Expired func(ashlar.SessionID) bool
 	// Lapsed tells whether a holder is a lapsed tenant; nil for no.
 	Lapsed func(ashlar.SessionID) (wire.Lapse, bool, error)
-	// Term is the leader's term.
-	Term uint64
 }
 
 // Call is one operation to evaluate.

@@ -21,26 +21,18 @@ const ReclaimTime = 24 * time.Hour
 // expired is the record of a file whose locks were last released from an expired session.
 type expired struct {
 	Session ashlar.SessionID
-	Term    uint64 // of the leader that released them
-	Until   int64  // operation time at which the record may be deleted
+	Until   int64 // operation time at which the record may be deleted
 }
 
 func (e *expired) Fields(c *wire.Codec) {
-	key.Version(c, 1)
+	key.Version(c, 2) // a migration has deleted the records of version 1
 	wire.U64(c, &e.Session)
-	wire.U64(c, &e.Term)
 	wire.I64(c, &e.Until)
-}
-
-// BeginTerm records that the leader of a term maintains the expired records. A leader of an earlier
-// release grants locks without deleting them. previous is as for key.ExtendSpan.
-func BeginTerm(tx key.Tx, term, previous uint64) error {
-	return key.ExtendSpan(tx, key.LockTerms(), term, previous)
 }
 
 // allowReclaim records that an expired session has lost its locks of a file.
 func (o *op) allowReclaim(ino ashlar.Inode, s ashlar.SessionID) {
-	key.Store(o.tx, key.ExpiredLock(ino), &expired{s, o.env.Term, o.env.Now + o.env.Ahead + int64(ReclaimTime)})
+	key.Store(o.tx, key.ExpiredLock(ino), &expired{s, o.env.Now + o.env.Ahead + int64(ReclaimTime)})
 }
 
 // forbidReclaim is part of every grant.
@@ -54,12 +46,8 @@ func (o *op) forbidReclaim(ino ashlar.Inode) {
 // untouched reports whether no lock of a file was granted since those of a session were released.
 func (o *op) untouched(ino ashlar.Inode, s ashlar.SessionID) (bool, error) {
 	var e expired
-	if ok, err := key.Load(o.tx, key.ExpiredLock(ino), &e); !ok || err != nil || e.Session != s {
-		return false, err
-	}
-	var span key.TermSpan
-	_, err := key.Load(o.tx, key.LockTerms(), &span)
-	return err == nil && (e.Term == o.env.Term || span.Covers(e.Term, o.env.Term)), err
+	ok, err := key.Load(o.tx, key.ExpiredLock(ino), &e)
+	return ok && e.Session == s, err
 }
 
 // reclaim evaluates wire.ReclaimLocks.

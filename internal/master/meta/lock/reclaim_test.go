@@ -19,32 +19,16 @@ func TestLocksAreReclaimedOnlyIfNoneWasGrantedSince(t *testing.T) {
 		return &wire.ReclaimLocks{Inode: ino, From: from, Held: []wire.OwnerLocks{{Class: wire.LockPOSIX, Owner: 1, Ranges: ranges}}}
 	}
 	sweep := func(now int64) func(*world) { return func(w *world) { SweepExpired(&w.mem, now, 0, 8) } }
-	// leaders begins terms, each given with the term of the log entry before it.
-	leaders := func(terms ...[2]uint64) func(*world) {
-		return func(w *world) {
-			for _, x := range append([][2]uint64{{5, 4}}, terms...) {
-				if err := BeginTerm(&w.mem, x[0], x[1]); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-	}
 	for name, c := range map[string]struct {
-		before, after func(*world) // the release of session 1, in term 5
+		before, after func(*world) // the release of session 1
 		closed        bool
-		term          uint64
 		want          bool
 	}{
 		"nothing happens":        {want: true},
 		"another lock is kept":   {before: func(w *world) { w.do(2, set(wire.Shared, 9)) }, want: true},
 		"another is given up":    {before: func(w *world) { w.do(2, set(wire.Shared, 9)) }, after: func(w *world) { w.do(2, set(wire.Unlocked, 9)) }, want: true},
-		"the next term":          {term: 6, after: leaders([2]uint64{6, 5}), want: true},
-		"a known term between":   {term: 7, after: leaders([2]uint64{6, 5}, [2]uint64{7, 6}), want: true},
-		"a failed election":      {term: 7, after: leaders([2]uint64{7, 5}), want: true},
-		"an earlier release":     {term: 8, after: leaders([2]uint64{7, 6}, [2]uint64{8, 7})},
 		"an early sweep":         {after: sweep(int64(ReclaimTime)), want: true},
 		"a late sweep":           {after: sweep(2 * int64(ReclaimTime))},
-		"an unknown term":        {term: 7, after: leaders()},
 		"the session was closed": {closed: true},
 		"a brief lock":           {after: func(w *world) { w.do(2, set(wire.Shared, 0)); w.do(2, set(wire.Unlocked, 0)) }},
 		"a waiter": {
@@ -68,7 +52,7 @@ func TestLocksAreReclaimedOnlyIfNoneWasGrantedSince(t *testing.T) {
 			t.Errorf("%s: before the release: %s", name, got)
 		}
 		env := w.env()
-		env.Term, env.Expired = 5, func(ashlar.SessionID) bool { return !c.closed }
+		env.Expired = func(ashlar.SessionID) bool { return !c.closed }
 		if _, _, err := Release(&w.mem, env, 1, 8); err != nil {
 			t.Fatal(err)
 		}
@@ -78,7 +62,6 @@ func TestLocksAreReclaimedOnlyIfNoneWasGrantedSince(t *testing.T) {
 		if got := w.do(3, claim(4, 0)); got == "granted\n" {
 			t.Errorf("%s: granted for a session that held nothing", name)
 		}
-		env.Term = max(5, c.term)
 		reply, _, _, err := Evaluate(&w.mem, env, &Call{Session: 3, Body: claim(1, 0)})
 		if got := w.settle(reply, err); (got == "granted\n") != c.want || err != nil {
 			t.Errorf("%s: %s", name, got)

@@ -3,7 +3,6 @@ package namespace
 import (
 	"bytes"
 	"cmp"
-	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -136,14 +135,10 @@ func beginBackfill(tx key.Tx, dir ashlar.Inode) {
 	key.Store(tx, key.Backfill(dir), &backfill{})
 }
 
-// RebuildSummaries is a migration that restarts the backfill of every summarized directory. In metadata
-// from before 0.16.0, a summary may be out of date, or have the null version in place of a generated ID.
-func RebuildSummaries(tx key.Tx, _ int64) error {
-	lo, hi := key.Range(key.VolumePartition, key.KindSummarized)
-	for _, k := range indexed(tx, lo, hi, math.MaxInt) {
-		beginBackfill(tx, key.Owner(k))
-	}
-	tx.Delete(key.SummaryTerms())
+// RebuildSummaries is a migration that restarts the backfill of the summarized directory whose key is k. In
+// metadata from before 0.16.0, a summary may be out of date, or have the null version in place of a generated ID.
+func RebuildSummaries(tx key.Tx, _ int64, k []byte) error {
+	beginBackfill(tx, key.Owner(k))
 	return nil
 }
 

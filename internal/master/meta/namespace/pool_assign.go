@@ -55,12 +55,6 @@ func (o poolOp) checkAssignment(m *wire.AssignPool) (dir *Inode, vol *Volume, po
 	return dir, vol, pool, err
 }
 
-// CheckAssignment returns the error of an invalid request. It changes nothing.
-func CheckAssignment(tx key.Tx, cred *ashlar.Cred, m *wire.AssignPool) error {
-	_, _, _, err := (&op{tx: tx, cred: cred, client: true, name: "assign pool"}).pools().checkAssignment(m)
-	return err
-}
-
 // PrepareAssignment adds the pool of a valid request to its volume, and reports whether the pool is new to it.
 // It ignores an invalid request, whose evaluation returns the error.
 func PrepareAssignment(tx key.Tx, cred *ashlar.Cred, m *wire.AssignPool) (added bool, err error) {

@@ -149,7 +149,7 @@ func DeletePool(tx Tx, name string) error {
 	}
 	groups := slices.DeleteFunc(v.Groups, func(g *Group) bool { return g.Pool != p.ID })
 	for _, g := range groups {
-		if len(groups) <= GroupsMaxOld {
+		if len(groups) <= entryGroupsMax {
 			deleteGroup(tx, g.ID)
 		} else { // the scrub records would not fit the log entry; ScheduleScrubs deletes them
 			tx.Delete(key.Group(g.ID))

@@ -40,9 +40,6 @@ func (t *ticker) create(p *poolLoad) (created bool) {
 		return false
 	}
 	want := t.groupsWanted(p, seats)
-	if limit := share(GroupsMaxOld, t.groups-p.groups); t.f.OldMasters && want > max(p.groups, limit) {
-		want, t.plan.Limited = limit, true
-	}
 	for p.groups < want && t.createOne(p, seats) {
 		p.groups++
 		t.groups++

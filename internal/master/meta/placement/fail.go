@@ -41,7 +41,7 @@ func NodesDown(tx Tx, now int64, lost []Lost) error {
 	}
 	changed := 0
 	for _, g := range v.Groups {
-		if changed == downBatch && len(v.Groups) > GroupsMaxOld {
+		if changed == downBatch && len(v.Groups) > entryGroupsMax {
 			break
 		}
 		if slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return slices.Contains(down, m.Node) }) {

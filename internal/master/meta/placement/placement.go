@@ -46,8 +46,8 @@ const (
 	largeDisk          = 4 << 40
 	// GroupsMax is the most groups of a cluster.
 	GroupsMax = 65536
-	// GroupsMaxOld is the most groups that a master before 0.9.0 can lead.
-	GroupsMaxOld = 4096
+	// entryGroupsMax is the most groups whose records one log entry can change.
+	entryGroupsMax = 4096
 	// SettleTime is how long the set of disks must have been still before
 	// groups are made.
 	SettleTime = 500 * time.Millisecond
@@ -103,8 +103,6 @@ type Facts struct {
 	Slow func(ashlar.DiskID) bool
 	// Cold returns the reports about the cold tier of a pool. It may be nil.
 	Cold func(pool uint32) ColdData
-	// OldMasters is set unless all masters are known to run 0.9.0 or later.
-	OldMasters bool
 }
 
 // Usage is the fill of a disk, in bytes; Free has the reserve taken off, of which Kept is

@@ -17,8 +17,6 @@ type Plan struct {
 	// Yields are the primaries whose consent is needed for further changes. They are valid once
 	// the plan is done.
 	Yields []Yield
-	// Limited is set if a pool would have got more groups without Facts.OldMasters.
-	Limited bool
 
 	view    *View       // that the changes were decided on
 	drains  []*Disk     // disks whose automatic drain begins or ends

@@ -13,10 +13,9 @@ import (
 // Fields method codes, in that order. docs/internals/format/metadata.md repeats them.
 const (
 	recordV1 = 1
-	nodeV2   = 2 // with the process
-	poolV2   = 2 // with the rules of repair
-	diskV2   = 2 // with the reason of a drain
-	diskV3   = 3 // with its life
+	nodeV2   = 2
+	poolV2   = 2
+	diskV3   = 3
 )
 
 const (
@@ -43,18 +42,16 @@ type Pool struct {
 }
 
 func (p *Pool) Fields(c *wire.Codec) {
-	v := key.VersionSince(c, recordV1, poolV2)
+	key.Version(c, poolV2)
 	wire.U32(c, &p.ID)
 	wire.Text(c, &p.Name, ashlar.NameMax)
 	wire.U8(c, &p.Replicas)
 	wire.U8(c, &p.WriteMin)
 	wire.U8(c, &p.Domain)
 	codeLabels(c, &p.Labels)
-	if v >= poolV2 {
-		wire.U64(c, &p.RepairBytes)
-		wire.I64(c, &p.RepairAfter)
-		wire.Bool(c, &p.Paused)
-	}
+	wire.U64(c, &p.RepairBytes)
+	wire.I64(c, &p.RepairAfter)
+	wire.Bool(c, &p.Paused)
 }
 
 func codeLabels(c *wire.Codec, l *[]string) {
@@ -79,7 +76,7 @@ type Node struct {
 }
 
 func (n *Node) Fields(c *wire.Codec) {
-	v := key.VersionSince(c, recordV1, nodeV2)
+	key.Version(c, nodeV2)
 	wire.U32(c, &n.ID)
 	wire.Text(c, &n.Name, ashlar.NameMax)
 	wire.Fixed(c, n.UUID[:])
@@ -91,9 +88,7 @@ func (n *Node) Fields(c *wire.Codec) {
 	wire.I64(c, &n.Since)
 	wire.Bool(c, &n.Drain)
 	wire.U64(c, &n.Fenced)
-	if v >= nodeV2 {
-		wire.U64(c, &n.Process)
-	}
+	wire.U64(c, &n.Process)
 }
 
 // Disk is one disk of a chunkserver. It serves if it is Attached and its node
@@ -135,7 +130,7 @@ func (d *Disk) older(in *wire.DiskInfo) bool {
 func (d *Disk) Stalled() bool { return strings.HasPrefix(d.Failed, wire.StalledPrefix) }
 
 func (d *Disk) Fields(c *wire.Codec) {
-	v := key.VersionSince(c, recordV1, diskV3)
+	key.Version(c, diskV3)
 	wire.U32(c, &d.ID)
 	wire.Fixed(c, d.UUID[:])
 	wire.U32(c, &d.Node)
@@ -148,14 +143,10 @@ func (d *Disk) Fields(c *wire.Codec) {
 	wire.Bool(c, &d.Drain)
 	wire.I64(c, &d.Added)
 	wire.I64(c, &d.Away)
-	if v >= diskV2 {
-		wire.U64(c, &d.Damaged)
-		wire.Text(c, &d.Why, textMax)
-	}
-	if v >= diskV3 {
-		wire.CodeLife(c, &d.Life)
-		wire.Bool(c, &d.Accepted)
-	}
+	wire.U64(c, &d.Damaged)
+	wire.Text(c, &d.Why, textMax)
+	wire.CodeLife(c, &d.Life)
+	wire.Bool(c, &d.Accepted)
 }
 
 // Group is a placement group with what only the masters keep of it: Seats

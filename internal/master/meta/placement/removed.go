@@ -27,7 +27,7 @@ func (t *Tombstone) Fields(c *wire.Codec) {
 func putTombstone(tx Tx, t *Tombstone) { key.Store(tx, key.RemovedDisk(t.UUID), t) }
 
 // Removed returns the tombstone of a disk, or nil. It ignores the tombstone of a disk that a metadata
-// restore or an older leader has registered again.
+// restore has registered again.
 func Removed(tx Tx, uuid wire.UUID) (*Tombstone, error) {
 	if _, registered := tx.Get(key.DiskUUID(uuid)); registered {
 		return nil, nil

@@ -63,7 +63,7 @@ func FinishReplacement(tx Tx, now int64, id ashlar.DiskID) (bool, error) {
 		return false, err
 	}
 	d := v.Disks[id]
-	if d == nil || !d.Drain { // an older leader has removed or undrained it
+	if d == nil || !d.Drain { // only a disk that is still draining may be removed
 		tx.Delete(key.Replacement(id))
 		return false, nil
 	}

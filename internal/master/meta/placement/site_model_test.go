@@ -54,8 +54,7 @@ type largeSite struct {
 	planner Planner
 	now     int64
 	// step is the time between two ticks. If it is 0, every copy takes one tick.
-	step       time.Duration
-	oldMasters bool
+	step time.Duration
 	// unmeasured is set if the sizes of empty groups are unknown, as they are while the groups are new.
 	unmeasured bool
 
@@ -188,7 +187,7 @@ func (s *largeSite) tick() (busy bool) {
 	used, held := s.used(), s.held
 	s.held, s.lookups = used, 0
 	f := &Facts{
-		Now: s.now, OldMasters: s.oldMasters,
+		Now:  s.now,
 		Size: func(g ashlar.PGID) (uint64, bool) { return uint64(s.bytes[g]), !s.unmeasured || s.bytes[g] > 0 },
 		Usage: func(d ashlar.DiskID) (Usage, bool) {
 			s.lookups++

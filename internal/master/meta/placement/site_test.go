@@ -358,21 +358,6 @@ func TestEveryPoolGetsGroupsWithinTheLimits(t *testing.T) {
 	}
 }
 
-func TestManyGroupsWaitUntilAllMastersAreUpgraded(t *testing.T) {
-	t.Parallel()
-	s := newLargeSite(t, 1, 2, 12, 12, hardDisk)
-	s.commit(SetPool(&s.tx, &wire.SetPool{Name: "second", Replicas: 3}))
-	s.oldMasters = true
-	s.settle()
-	if n := len(s.view().Groups); n > GroupsMaxOld || s.groupsOf(2) < 144 {
-		t.Errorf("there are %d groups, of which the second pool has %d", n, s.groupsOf(2))
-	}
-	s.oldMasters = false
-	if s.tick(); s.groupsOf(1) != 144*GroupsPerLargeDisk/2 {
-		t.Errorf("the first pool has %d groups", s.groupsOf(1))
-	}
-}
-
 func TestAnOutdatedPlanChangesNothing(t *testing.T) {
 	t.Parallel()
 	for name, event := range map[string]func(*largeSite){

@@ -67,11 +67,7 @@ type Session struct {
 const nameMax = 4096
 
 func (s *Session) Fields(c *wire.Codec) {
-	newest := uint8(3)
-	if !c.Reading() && s.Process == 0 { // so that masters of the release before read it
-		newest = 2
-	}
-	v := key.VersionSince(c, 2, newest)
+	v := key.VersionSince(c, 2, 3)
 	wire.Text(c, &s.Name, nameMax)
 	wire.U64(c, &s.Incarnation)
 	wire.U64(c, &s.Nonce)

@@ -200,14 +200,12 @@ func TestAFloorNeverGoesBack(t *testing.T) {
 	}
 }
 
-// A record without a process is one that the release before reads and wrote.
-func TestASessionOfTheReleaseBeforeIsRead(t *testing.T) {
-	for process, version := range map[ashlar.Incarnation]byte{0: 2, 9: 3} {
-		s := &session.Session{Name: "gateway", Incarnation: 7, State: session.Open, Process: process}
-		b := key.Encode(s)
-		var got session.Session
-		if err := key.Decode(b, &got); err != nil || b[0] != version || got != *s {
-			t.Errorf("version %d: %+v, %v", b[0], got, err)
-		}
+func TestASessionOfVersion2IsRead(t *testing.T) {
+	want := session.Session{Name: "gateway", Incarnation: 7, State: session.Open}
+	stored := key.Encode(&want)
+	stored[0], stored = 2, stored[:len(stored)-8] // without the process
+	var got session.Session
+	if err := key.Decode(stored, &got); err != nil || got != want {
+		t.Errorf("got %+v, %v", got, err)
 	}
 }

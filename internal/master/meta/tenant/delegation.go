@@ -11,9 +11,6 @@ import (
 // HoldersMax is how many delegations a file can have.
 const HoldersMax = 256
 
-// identityKey is the key of the note by which a gateway recognizes an NFS 4 client.
-const identityKey = 0
-
 // holders is the index of a file's delegations (T-5).
 type holders struct{ list []wire.Delegation }
 
@@ -65,11 +62,17 @@ func (t Table) undelegate(ino ashlar.Inode, d wire.Delegation) error {
 	return nil
 }
 
-// Stands reports whether the note of an indexed delegation exists. A leader older than 0.8.0
-// deletes notes without updating the index.
-func (t Table) Stands(d wire.Delegation) bool {
-	_, ok := t.Tx.Get(key.Note(d.Tenant, d.Key))
-	return ok
+// DropStaleDelegations is a migration for the index of a file's delegations, whose key is k. A leader
+// before 0.8.0 deleted notes without updating the index.
+func DropStaleDelegations(tx key.Tx, _ int64, k []byte) error {
+	t, ino := Table{Tx: tx}, ashlar.Inode(key.Tail64(k, 0))
+	list, err := t.Delegations(ino)
+	for i := 0; i < len(list) && err == nil; i++ {
+		if _, ok := tx.Get(key.Note(list[i].Tenant, list[i].Key)); !ok {
+			err = t.undelegate(ino, list[i])
+		}
+	}
+	return err
 }
 
 // Revoke ends a delegation. Its note stays without the mark, so that the next host tells the client.
@@ -95,15 +98,4 @@ func (t Table) CountDelegations(id ashlar.SessionID) (n uint32, err error) {
 		return true
 	})
 	return n, err
-}
-
-// Disown is called when a host without support for delegations takes a tenant. That host would renew
-// the client's lease and never recall anything. If the client holds delegations, Disown makes it
-// unknown to the host, which then tells it that all its state is lost.
-func (t Table) Disown(id ashlar.SessionID) error {
-	n, err := t.CountDelegations(id)
-	if n > 0 {
-		t.Tx.Delete(key.Note(id, identityKey))
-	}
-	return err
 }

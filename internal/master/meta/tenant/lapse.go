@@ -11,8 +11,7 @@ import (
 )
 
 // A tenant has lapsed if its client has been silent for a lease. It keeps its locks and open files
-// until they conflict with a request (RFC 8881, 8.4.3). A lapse names its turn, because a leader
-// before 0.8.0 gives a tenant to a new host without deleting the lapse.
+// until they conflict with a request (RFC 8881, 8.4.3).
 
 // lapse is a wire.Lapse as it is stored.
 type lapse struct{ wire.Lapse }
@@ -38,38 +37,41 @@ func (t Table) DeleteLapse(id ashlar.SessionID) {
 	}
 }
 
-// Lapsed returns a tenant's lapse, and whether it has a valid one. id may also be a session's.
+// Lapsed returns a tenant's lapse, and whether it has one. id may also be a session's.
 func (t Table) Lapsed(id ashlar.SessionID) (wire.Lapse, bool, error) {
 	var l lapse
-	if ok, err := key.Load(t.Tx, key.Lapse(id), &l); !ok || err != nil {
-		return l.Lapse, false, err
-	}
-	r, err := t.load(id)
-	if errors.Is(err, ashlar.NotExist) {
-		return l.Lapse, false, nil
-	}
-	return l.Lapse, err == nil && r.Turn == l.Turn, err
+	ok, err := key.Load(t.Tx, key.Lapse(id), &l)
+	return l.Lapse, ok, err
 }
 
-// Lapses returns up to limit valid lapses from an ID on, and the IDs of the invalid ones among them.
-func (t Table) Lapses(from ashlar.SessionID, limit int) (valid []wire.Lapse, invalid []ashlar.SessionID, err error) {
-	var ids []ashlar.SessionID
+// Lapses returns up to limit lapses from an ID on.
+func (t Table) Lapses(from ashlar.SessionID, limit int) (all []wire.Lapse, err error) {
 	_, hi := key.Range(0, key.KindLapse)
-	t.Tx.Scan(key.Lapse(from), hi, func(k, _ []byte) bool {
-		ids = append(ids, ashlar.SessionID(key.Tail64(k, 0)))
-		return true
-	})
-	for i := 0; i < len(ids) && len(valid) < limit; i++ {
-		switch l, ok, err := t.Lapsed(ids[i]); {
-		case err != nil:
-			return nil, nil, err
-		case ok:
-			valid = append(valid, l)
-		default:
-			invalid = append(invalid, ids[i])
+	t.Tx.Scan(key.Lapse(from), hi, func(k, v []byte) bool {
+		var l lapse
+		if err = key.Decode(v, &l); err != nil {
+			err = ashlar.E("read metadata", ashlar.Corrupt, key.String(k), err)
+			return false
 		}
+		all = append(all, l.Lapse)
+		return len(all) < limit
+	})
+	return all, err
+}
+
+// DropStaleLapse is a migration for the lapse whose key is k. A leader before 0.8.0 removed a tenant,
+// or gave it to a new host, without deleting its lapse.
+func DropStaleLapse(tx key.Tx, _ int64, k []byte) error {
+	var l lapse
+	if _, err := key.Load(tx, k, &l); err != nil {
+		return err
 	}
-	return valid, invalid, nil
+	r, err := Table{Tx: tx}.load(l.ID)
+	if errors.Is(err, ashlar.NotExist) || err == nil && r.Turn != l.Turn {
+		tx.Delete(k)
+		return nil
+	}
+	return err
 }
 
 // LapsedRivals returns the lapsed tenants, other than self, whose open files conflict with any of
@@ -88,7 +90,7 @@ func (t Table) LapsedRivals(self ashlar.SessionID, opens []wire.Note) (rivals []
 	if len(contested) == 0 {
 		return nil, nil
 	}
-	lapses, _, err := t.Lapses(0, math.MaxInt)
+	lapses, err := t.Lapses(0, math.MaxInt)
 	for i := 0; i < len(lapses) && err == nil; i++ {
 		if lapses[i].ID == self {
 			continue

@@ -22,6 +22,3 @@ func (s state) Change(_ context.Context, f func(meta.Tx, *meta.Env) (string, err
 		return err
 	})
 }
-
-// SetDelegationsOff has gateways recall all delegations.
-func (c *Cluster) SetDelegationsOff(off bool) { c.delegations.SetOff(off) }

@@ -68,7 +68,7 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 	case *wire.WatchLock:
 		return c.waitLock(ctx, o, &m.WaitLock)
 	case *wire.WatchDelegations:
-		return c.delegations.Watch(ctx, o.Session, m), nil
+		return c.delegations.Watch(ctx, o.Session), nil
 	case *wire.Delegate:
 		if c.delegations.Contended(m.Note.Delegated()) {
 			return nil, meta.ErrNotDelegable
@@ -93,7 +93,7 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 		r := &wire.RaiseLeasesReply{}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for _, ino := range c.leasing.Raisable(&c.tx, m.Inodes, true) {
+		for _, ino := range c.leasing.Raisable(&c.tx, m.Inodes) {
 			if c.leases.Raise(o.Session, ino) {
 				r.Inodes = append(r.Inodes, ino)
 			}

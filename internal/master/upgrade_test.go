@@ -1,0 +1,138 @@
+package master
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/upgrade"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// previousRelease returns the connections of a process that announces release 0.15.0.
+func (c *cluster) previousRelease(role wire.Role, name string) *rpc.Client {
+	cl := rpc.NewClient(rpc.Identity{
+		Cluster: testCluster, Role: role, Name: name, Incarnation: 8, Secret: testSecret,
+		Build: &wire.Build{Minor: 15, Capability: wire.MinPeerCapability},
+	}, rpc.ClientOptions{Dial: c.net.Dial})
+	c.t.Cleanup(cl.Close)
+	return cl
+}
+
+// restartUnconverted restarts the only master with the upgrade records of an unfinished upgrade to 0.15.0.
+func (c *cluster) restartUnconverted() {
+	c.change(func(tx meta.Tx, _ *meta.Env) error {
+		tx.Delete(key.Capability())
+		tx.Delete(key.Migrations())
+		return nil
+	})
+	c.stop("m1")
+	c.start(c.peer("m1"))
+}
+
+func (c *cluster) activeCapability() wire.Capability {
+	c.t.Helper()
+	active, err := leader.Query(c.leader().master, key.ActiveCapability)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return active
+}
+
+func TestALeaderConvertsOlderMetadataAlthoughStoppedNodesAreOutdated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		conn := c.dial("admin")
+		c.do(conn, put("gateway/stopped", 0), &wire.DocumentsReply{})
+		c.restartUnconverted()
+		c.makeVolume(conn)
+		if pending, err := leader.Query(c.leader().master, upgrade.Pending); pending || err != nil {
+			t.Errorf("the leader has served before the conversion: %v", err)
+		}
+		if st := c.status(); !st.Upgrade.Finished {
+			t.Errorf("the upgrade is not finished: %+v", st.Upgrade)
+		}
+	})
+}
+
+func TestALeaderConvertsNothingWhileAnOutdatedNodeRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		conn, addr := c.dial("mount"), c.peer("m1").Addr
+		session, _, err := conn.WaitSession(c.ctx())
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.restartUnconverted()
+		node, client := c.previousRelease(wire.RoleNode, "old"), c.previousRelease(wire.RoleClient, "command")
+		var active wire.ActiveCapability
+		ask := func(from *rpc.Client) error { return from.Call(c.ctx(), addr, &wire.GetCapability{}, &active) }
+		eventually(t, "the leader names the node", func() bool {
+			err := ask(node)
+			return errors.Is(err, ashlar.NotReady) && strings.Contains(err.Error(), "run 0.16.0: old;")
+		})
+		applied := c.leader().master.store.Applied()
+		advance(time.Minute)
+		if err := ask(client); !errors.Is(err, ashlar.NotReady) || c.activeCapability() != 0 || c.leader().master.store.Applied() != applied {
+			t.Fatalf("the leader has served or changed the metadata: %v", err)
+		}
+
+		node.Close()
+		eventually(t, "the leader serves", func() bool { return ask(client) == nil })
+		if active.Capability != wire.BaseCapability {
+			t.Errorf("capability %d is active", active.Capability)
+		}
+		if err := conn.DoIn(c.ctx(), session, root, &wire.SetVolume{Name: "v"}, &wire.VolumeReply{}); err != nil {
+			t.Errorf("the session has not outlasted the pause: %v", err)
+		}
+		if err := ask(c.previousRelease(wire.RoleNode, "old")); !errors.Is(err, ashlar.Version) {
+			t.Errorf("an outdated node gets %v, want a refusal", err)
+		}
+	})
+}
+
+func TestALaterCapabilityIsActivatedWhenAllNodesHaveIt(t *testing.T) {
+	needing := put("feature", 0)
+	for name, activate := range map[string]func(*cluster) error{
+		"by a request that needs it": func(c *cluster) error {
+			return c.dial("user").Do(c.ctx(), root, needing, &wire.DocumentsReply{})
+		},
+		"by upgrade finish": func(c *cluster) error { return c.adminConn().FinishUpgrade(c.ctx()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, nil)
+				c.startAll()
+				c.leader().master.lead.Load().table[needing.Kind()].Needs = func(m wire.Message) wire.Capability {
+					if m.(*wire.PutDocuments).Documents[0].Name == "feature" {
+						return wire.LatestCapability
+					}
+					return 0
+				}
+				conn, gateway := c.dial("admin"), new(wire.DocumentsReply)
+				c.do(conn, put("gateway/old", 0), gateway)
+				c.change(func(tx meta.Tx, _ *meta.Env) error {
+					key.StoreNumber(tx, key.Capability(), uint64(wire.LatestCapability-1))
+					return nil
+				})
+				if err := activate(c); !errors.Is(err, ashlar.Version) || !strings.Contains(err.Error(), "old (release unknown)") {
+					t.Fatalf("got %v, want a refusal that names the node", err)
+				}
+				c.do(conn, &wire.PutDocuments{Documents: []wire.Document{{Name: "gateway/old", Version: gateway.Revision, Delete: true}}}, gateway)
+				c.administrator().Problem(wire.RiskUpgradeUnfinished, "ashlar upgrade finish")
+				if err := activate(c); err != nil || c.activeCapability() != wire.LatestCapability {
+					t.Errorf("capability %d is active: %v", c.activeCapability(), err)
+				}
+			})
+		})
+	}
+}
