@@ -11,7 +11,7 @@ import (
 )
 
 // threeDisks returns a report with a group on some of three disks. Disk 1 has a damaged block.
-func threeDisks(members ...ashlar.DiskID) *report {
+func threeDisks(members ...ashlar.DiskID) *builder {
 	v := &placement.View{Disks: map[ashlar.DiskID]*placement.Disk{}, Nodes: map[ashlar.NodeID]*placement.Node{1: {ID: 1, Up: true}}, Groups: []*placement.Group{{}}}
 	for id := ashlar.DiskID(1); id <= 3; id++ {
 		v.Disks[id] = &placement.Disk{ID: id, Node: 1, Attached: true, UUID: wire.UUID{byte(id)}}
