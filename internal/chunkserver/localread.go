@@ -22,12 +22,12 @@ import (
 
 // localReadHost holds the memory that local clients share with the server. The first request creates it.
 type localReadHost struct {
-	host atomic.Pointer[localread.Host]
+	host atomic.Pointer[localread.Server]
 	once sync.Once
 }
 
 // get returns the host, or nil before the first request.
-func (b *localReadHost) get() *localread.Host { return b.host.Load() }
+func (b *localReadHost) get() *localread.Server { return b.host.Load() }
 
 func (b *localReadHost) close() {
 	b.once.Do(func() {}) // prevents a later creation
@@ -44,7 +44,7 @@ type localReadSlots struct {
 }
 
 // acquire returns a new slot, or nil if none is available.
-func (l *localReadSlots) acquire(h *localread.Host) *localread.Slot {
+func (l *localReadSlots) acquire(h *localread.Server) *localread.Slot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
@@ -77,10 +77,10 @@ func (l *localReadSlots) close() {
 }
 
 // openLocalReads returns the host, or nil if the machine does not support direct reads.
-func (s *Server) openLocalReads(l *incarnation) *localread.Host {
+func (s *Server) openLocalReads(l *incarnation) *localread.Server {
 	b := &s.localReads
 	b.once.Do(func() {
-		h, err := localread.NewHost()
+		h, err := localread.NewServer()
 		if err != nil {
 			s.log.Info("direct reads are unavailable; clients on this machine will read over the network", "err", err)
 			return
@@ -151,7 +151,7 @@ type localReads struct {
 }
 
 // open returns the group's slot, or nil if none is available.
-func (r *localReads) open(h *localread.Host) *localread.Slot {
+func (r *localReads) open(h *localread.Server) *localread.Slot {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
 	if r.slot == nil {

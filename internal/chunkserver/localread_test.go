@@ -35,7 +35,7 @@ func onFiles(t *testing.T, n int, tune func(*node)) *testbed {
 
 // guest reads the first chunk of layer 5 beside the primary of group 1.
 type guest struct {
-	page *localread.Guest
+	page *localread.Reader
 	file *chunkstore.Reader
 	p    localread.Permit
 }
@@ -54,7 +54,7 @@ func (c *testbed) visit(t *testing.T, gen ashlar.Generation) (*guest, error) {
 	}
 	x := &guest{p: localread.Permit{Slot: r.Slot, Files: r.Files, Fences: r.Fences}}
 	var err error
-	if x.page, err = localread.Visit(r.Process, r.Page, r.Token); err != nil {
+	if x.page, err = localread.OpenReader(r.Process, r.Page, r.Token); err != nil {
 		return nil, err
 	}
 	t.Cleanup(x.page.Leave)

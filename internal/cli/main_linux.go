@@ -40,8 +40,8 @@ func runWatchdog() (status int, ok bool) {
 		err = mount.RunWatchdog()
 	case watchdog.IsWatchdog():
 		err = watchdog.Run()
-	case address.IsGuard():
-		err = address.RunGuard()
+	case address.IsWatchdog():
+		err = address.RunWatchdog()
 	case lockrun.IsHolder():
 		if err = lockcmd.BecomeLockHolder(); err == nil {
 			return Run(versioncmd.BuildVersion), true

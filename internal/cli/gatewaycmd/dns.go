@@ -130,7 +130,7 @@ func placeZone(ctx context.Context, s *admin.Conn, z *admin.Zone) error {
 			"add a floating address with `ashlar address add`, or check the address pools with `ashlar address list`")
 	}
 	if len(z.Servers) == 0 {
-		had := func(a admin.Address) bool { return pooled(a) && all.Turn(a.Net.Addr()) > 0 }
+		had := func(a admin.Address) bool { return pooled(a) && all.Epoch(a.Net.Addr()) > 0 }
 		first = max(first, slices.IndexFunc(all.List, had))
 		z.Servers = []netip.Addr{all.List[first].Net.Addr()}
 	}

@@ -210,7 +210,7 @@ func GatewayHost(ctx context.Context, c *admin.Conn, without ...string) (host st
 		}
 	}
 	if floating, err := address.ReadTable(ctx, c); err == nil { // which outlive gateways
-		if i := slices.IndexFunc(floating.List, func(a admin.Address) bool { return floating.Turn(a.Net.Addr()) > 0 }); i >= 0 {
+		if i := slices.IndexFunc(floating.List, func(a admin.Address) bool { return floating.Epoch(a.Net.Addr()) > 0 }); i >= 0 {
 			host, fixed = floating.List[i].Net.Addr().String(), false
 		}
 	}

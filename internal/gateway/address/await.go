@@ -18,9 +18,9 @@ const (
 	awaitPoll    = 100 * time.Millisecond
 )
 
-// Await waits until the gateway home holds an address, or any gateway if home is empty. It fails at once
-// if no gateway can take the address.
-func Await(ctx context.Context, c *admin.Conn, addr netip.Addr, home string) (Status, error) {
+// Await waits until the gateway preferred holds an address, or any gateway if preferred is empty. It fails at once if
+// no gateway can take the address.
+func Await(ctx context.Context, c *admin.Conn, addr netip.Addr, preferred string) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 	why := "no gateway holds the address yet"
@@ -33,7 +33,7 @@ func Await(ctx context.Context, c *admin.Conn, addr netip.Addr, home string) (St
 			if a.Address.Addr() != addr {
 				continue
 			}
-			if a.Gateway != "" && (home == "" || a.Gateway == home) {
+			if a.Gateway != "" && (preferred == "" || a.Gateway == preferred) {
 				return a, nil
 			}
 			if why = a.Why; a.Stuck {

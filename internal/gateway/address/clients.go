@@ -13,9 +13,8 @@ import (
 )
 
 const (
-	// listEvery is how often the kernel is asked for the connections of an address. Of those that
-	// come by Service.Listen it is asked at once, but listApart after the last time for each
-	// document that the list fills.
+	// listEvery is how often the kernel is asked for the connections of an address. A connection through Service.Listen
+	// causes an immediate listing. Listings are listApart apart for each configuration record that the list fills.
 	listEvery = time.Second
 	listApart = 50 * time.Millisecond
 )
@@ -23,7 +22,7 @@ const (
 // roll is the list of connections that the owner of an address keeps for the next, who has them reset:
 // a client that waits for an answer sends nothing by which it would find out.
 type roll struct {
-	*seat
+	*candidate
 	said []state.AddressClient // what the masters have
 }
 
@@ -90,7 +89,7 @@ func (r *roll) complain(ctx context.Context, err error) {
 	}
 }
 
-// nudge wakes who waits for a channel with room for one, now or when he comes to it.
+// nudge signals a channel of capacity one without blocking.
 func nudge(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -21,8 +21,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-// masters are those of a cluster whose gateways are killed and cut off: they keep documents
-// and locks, and take a session for lost as the real ones do.
+// masters fakes the masters of a cluster whose gateways are killed and disconnected. It keeps configuration records and
+// locks, and expires sessions as the real masters do.
 type masters struct {
 	documenttest.Memory
 	mu      sync.Mutex
@@ -268,7 +268,7 @@ func (n *node) Tickle(*admin.Address, []state.AddressClient) error    { return n
 func (n *node) start() {
 	n.service = Start(Config{
 		Name: n.name, Cluster: n, Grace: graceTime, Logger: slog.New(slog.DiscardHandler), Machine: n,
-		Gateways: func() (willing, settled []string, ok bool) {
+		Gateways: func() (willing, stable []string, ok bool) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			for _, o := range n.nodes {
@@ -315,7 +315,7 @@ func suffer(t *testing.T, seed uint64) {
 		switch fault {
 		case 0:
 			n.dead = true
-			clear(n.until) // by the guard
+			clear(n.until) // as the watchdog does
 		case 1:
 			n.cut = true
 		case 2:
@@ -326,8 +326,8 @@ func suffer(t *testing.T, seed uint64) {
 		m.mu.Unlock()
 		what := fmt.Sprintf("seed %d, step %d: fault %d of %s", seed, step, fault, n.name)
 		clock.Sleep(context.Background(), clock.Real, time.Duration(rng.IntN(9000))*time.Millisecond)
-		settled := rng.IntN(2) == 0
-		if settled {
+		stable := rng.IntN(2) == 0
+		if stable {
 			clock.Sleep(context.Background(), clock.Real, 12*time.Second)
 			m.check(t, what)
 		}
@@ -348,7 +348,7 @@ func suffer(t *testing.T, seed uint64) {
 		if fault == 0 {
 			n.start()
 		}
-		if settled {
+		if stable {
 			clock.Sleep(context.Background(), clock.Real, 12*time.Second)
 			m.check(t, what+" is over")
 		}

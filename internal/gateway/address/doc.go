@@ -1,21 +1,19 @@
-// Package address has floating addresses be at gateways: each at one of them, and at another
-// when that is lost.
+// Package address serves floating addresses (virtual IPs). Each address is on one gateway, and fails over to another
+// when that gateway fails.
 //
 //	client.Address      what is wanted, a document
 //	View.Plan           where each should be: every gateway finds the same
-//	seat                waits for the lock address/ADDR, and has the address while it has that
-//	keeper              has the kernel keep it, for a lifetime that ends before the lock can be another's
+//	candidate           waits for the lock address/ADDR, and holds the address while it holds the lock
+//	renewer             renews the address in the kernel, with a lifetime that ends before the lock can move
 //	roll                the connections of an address, written down for its next owner
-//	guard               a process that removes addresses when this one is killed
+//	watchdog            a process that removes addresses when this one is killed
 //
 // # One owner
 //
-// Whoever has the lock may have the address. A session that is lost is taken for that by the
-// masters some time after its lease has ended; by then the kernel has removed the address,
-// whatever became of the process: it never keeps one for longer than the lifetime that it
-// was last told, and is told a new one only after the lease was renewed. A process that is
-// proven dead has lost its locks at once: then its guard removes its addresses, and who
-// takes one asks first whether somebody has it still.
+// The holder of the lock may have the address. The masters expire a session some time after its lease has ended. By
+// then the kernel has removed the address, whatever happened to the process, because an address has a lifetime that is
+// extended only after a renewal of the lease. A process that is proven dead loses its locks at once. Its watchdog then
+// removes its addresses, and the next owner first probes whether another machine still has the address.
 //
 // # A move
 //

@@ -22,29 +22,29 @@ const (
 	sparesMax = 16
 )
 
-// awaits returns the addresses that a gateway should have and another has, with the turns of those.
+// awaits returns the addresses that a gateway should take over from another, with their ownership epochs.
 func (v *View) awaits(name string, plan map[netip.Addr]Place) map[netip.Addr]uint64 {
 	out := map[netip.Addr]uint64{}
 	for addr, p := range plan {
-		if _, has := v.Nodes[name].Has[addr]; !has && p.Node == name && v.Turn(addr) > 0 {
-			out[addr] = v.Turn(addr)
+		if _, has := v.Nodes[name].Has[addr]; !has && p.Node == name && v.Epoch(addr) > 0 {
+			out[addr] = v.Epoch(addr)
 		}
 	}
 	return out
 }
 
-// lingers tells whether a seat keeps an address for now that should be at another gateway: clients
-// are better served here until that waits for the lock.
-func (s *seat) lingers(v *View, to string) bool {
-	addr, me := s.a.Net.Addr(), v.Nodes[s.conf.Name]
-	if !s.locked.Load() || to == "" || to == s.conf.Name || whyNot(&me, addr) != "" {
+// lingers reports whether the candidate keeps an address that should move to another gateway. It serves the clients
+// until that gateway waits for the lock.
+func (c *candidate) lingers(v *View, to string) bool {
+	addr, me := c.a.Net.Addr(), v.Nodes[c.conf.Name]
+	if !c.locked.Load() || to == "" || to == c.conf.Name || whyNot(&me, addr) != "" {
 		return false
 	}
-	if s.unwanted.IsZero() {
-		s.unwanted = time.Now()
+	if c.unwanted.IsZero() {
+		c.unwanted = time.Now()
 	}
 	claim, has := me.Has[addr]
-	return (!has || v.Nodes[to].Awaits[addr] != claim.Turn) && time.Since(s.unwanted) < awaitMax
+	return (!has || v.Nodes[to].Awaits[addr] != claim.Turn) && time.Since(c.unwanted) < awaitMax
 }
 
 // noteReleases notes which addresses their owners have removed since s.all. mu must be held.
@@ -53,13 +53,13 @@ func (s *Service) noteReleases(now *Table) {
 		return
 	}
 	for addr, at := range s.released {
-		if time.Since(at) > releasedFor || now.Turn(addr) > s.all.Turn(addr) {
+		if time.Since(at) > releasedFor || now.Epoch(addr) > s.all.Epoch(addr) {
 			delete(s.released, addr)
 		}
 	}
 	for name, n := range s.all.Nodes {
 		for addr, claim := range n.Has {
-			if now.Nodes[name].Life == n.Life && claim.Turn == s.all.Turn(addr) && now.Turn(addr) < claim.Turn {
+			if now.Nodes[name].Life == n.Life && claim.Turn == s.all.Epoch(addr) && now.Epoch(addr) < claim.Turn {
 				s.released[addr] = time.Now()
 			}
 		}

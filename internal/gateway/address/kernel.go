@@ -36,8 +36,8 @@ const (
 
 // kernel is the machine's, whose network an address becomes part of.
 type kernel struct {
-	guard *guard
-	log   *slog.Logger
+	watchdog *watchdog
+	log      *slog.Logger
 
 	there  []netlink.Addr // as of the last look
 	routes []netlink.Route
@@ -171,7 +171,7 @@ func (k *kernel) Vacant(a *admin.Address, enough func() bool) (other string, err
 }
 
 func (k *kernel) Keep(a *admin.Address, seconds int) error {
-	if err := k.guard.tell(a, true); err != nil {
+	if err := k.watchdog.tell(a, true); err != nil {
 		k.log.Warn("cannot register a floating address with the watchdog; if this process is killed, failover takes a few seconds longer", "address", a.Net, "err", err)
 	}
 	l, err := netlink.LinkByName(a.Interface)
@@ -187,20 +187,20 @@ func (k *kernel) Drop(a *admin.Address) error {
 	if err := remove(a); err != nil {
 		return err
 	}
-	if err := k.guard.tell(a, false); err != nil { // the address is gone all the same
+	if err := k.watchdog.tell(a, false); err != nil { // the address is gone all the same
 		k.log.Warn("cannot notify the watchdog that a floating address was removed", "address", a.Net, "err", err)
 	}
 	return nil
 }
 
 func (k *kernel) Prepare() error {
-	k.guard.mu.Lock()
-	defer k.guard.mu.Unlock()
-	return k.guard.start()
+	k.watchdog.mu.Lock()
+	defer k.watchdog.mu.Unlock()
+	return k.watchdog.start()
 }
 
-// Close ends the guard.
-func (k *kernel) Close() error { return k.guard.stop() }
+// Close ends the watchdog.
+func (k *kernel) Close() error { return k.watchdog.stop() }
 
 // remove removes an address from the kernel, if it is there.
 func remove(a *admin.Address) error {

@@ -128,11 +128,11 @@ func TestAMachinesOwnAddressDoesNotFloat(t *testing.T) {
 	}
 }
 
-// An address that was removed is gone, whether its guard lives or not.
-func TestAnAddressIsDroppedWithoutAGuard(t *testing.T) {
-	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
+// A removed address is gone, even if the watchdog is dead.
+func TestAnAddressIsDroppedWithoutAWatchdog(t *testing.T) {
+	k := &kernel{watchdog: new(watchdog), log: slog.New(slog.DiscardHandler)}
 	defer k.Close()
-	if err := errors.Join(k.guard.tell(&nowhere, true), k.guard.conn.CloseWrite()); err != nil {
+	if err := errors.Join(k.watchdog.tell(&nowhere, true), k.watchdog.conn.CloseWrite()); err != nil {
 		t.Fatal(err)
 	}
 	if err := k.Drop(&nowhere); err != nil {
@@ -178,7 +178,7 @@ func TestAnOwnerIsHeardOnABusyLink(t *testing.T) {
 
 func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 	ns := hosts(t)
-	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
+	k := &kernel{watchdog: new(watchdog), log: slog.New(slog.DiscardHandler)}
 	defer k.Close()
 	for _, text := range []string{"198.51.100.100/24", "2001:db8::100/64"} {
 		a := &admin.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
@@ -258,7 +258,7 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 
 func TestAnAddressIsServedWithSourceBasedRouting(t *testing.T) {
 	ns := hosts(t)
-	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
+	k := &kernel{watchdog: new(watchdog), log: slog.New(slog.DiscardHandler)}
 	defer k.Close()
 	for text, family := range map[string]string{"198.51.100.100/24": "-4", "2001:db8::100/64": "-6"} {
 		a := &admin.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
@@ -292,7 +292,7 @@ func TestAnAddressIsServedWithSourceBasedRouting(t *testing.T) {
 
 func TestAnAddressIsLocalWhileItIsThere(t *testing.T) {
 	ns := hosts(t)
-	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
+	k := &kernel{watchdog: new(watchdog), log: slog.New(slog.DiscardHandler)}
 	defer k.Close()
 	var r routes
 	defer r.close()

@@ -106,10 +106,10 @@ func (s *Service) Listen(ctx context.Context, addr string) (net.Listener, error)
 	if err != nil {
 		return nil, errors.Join(err, ln.Close())
 	}
-	return &listener{ln, s, raw, s.guard.hold(heldSocket{RawConn: raw})}, nil
+	return &listener{ln, s, raw, s.watchdog.hold(heldSocket{RawConn: raw})}, nil
 }
 
-// listener is one that the guard holds.
+// listener is a listener whose socket the watchdog also holds.
 type listener struct {
 	net.Listener
 	s    *Service
@@ -119,7 +119,7 @@ type listener struct {
 
 func (l *listener) Close() error {
 	defer l.free()
-	// The port is to be free now, and not when the guard has read of it.
+	// Free the port now, before the watchdog has read the message.
 	_ = l.raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RD) })
 	return l.Listener.Close()
 }
@@ -131,5 +131,5 @@ func (l *listener) Hold(c net.Conn) (free func()) {
 		return func() {}
 	}
 	l.s.came(by)
-	return l.s.guard.hold(heldSocket{raw, by})
+	return l.s.watchdog.hold(heldSocket{raw, by})
 }

@@ -14,15 +14,15 @@ import (
 // View is what a gateway, or an administrator, knows of who may have which address.
 type View struct {
 	*Table
-	// Willing are the gateways that answer and are to serve, and Settled those of them
-	// that have done so for a while: addresses go to others only if they have to.
-	Willing, Settled []string
+	// Willing has the gateways that respond and may serve. Stable has those that have done so for a while. An address
+	// moves to an unstable gateway only if it must.
+	Willing, Stable []string
 }
 
 // Place is where an address should be.
 type Place struct {
 	Node string // "" if no gateway can have it
-	// Heir is who has it next if Node, which has it, is lost.
+	// Heir takes the address over if Node fails.
 	Heir string
 	Why  string
 }
@@ -30,7 +30,7 @@ type Place struct {
 // Owner returns the gateway that has an address, as far as that is known, "" for none.
 func (v *View) Owner(addr netip.Addr) string {
 	for _, name := range v.Willing {
-		if c, has := v.Nodes[name].Has[addr]; has && c.Turn == v.Turn(addr) {
+		if c, has := v.Nodes[name].Has[addr]; has && c.Turn == v.Epoch(addr) {
 			return name
 		}
 	}
@@ -66,7 +66,7 @@ func (v *View) share(gone string) map[netip.Addr]Place {
 		switch {
 		case a.NoFailback && !a.Moving && owner != a.Home && slices.Contains(able, owner):
 			p = Place{Node: owner, Why: "failback is disabled"}
-		case a.Home != "" && slices.Contains(able, a.Home) && (owner == a.Home || !slices.Contains(able, owner) || slices.Contains(v.Settled, a.Home)):
+		case a.Home != "" && slices.Contains(able, a.Home) && (owner == a.Home || !slices.Contains(able, owner) || slices.Contains(v.Stable, a.Home)):
 			p = Place{Node: a.Home, Why: "preferred gateway"}
 		case slices.Contains(able, owner):
 			p = Place{Node: owner, Why: whyStays}
@@ -100,7 +100,7 @@ func (v *View) level(out map[netip.Addr]Place, n counts, gone string) {
 		if p.Node == "" || !shared(&a) || p.Node != v.Owner(addr) {
 			continue
 		}
-		able := slices.DeleteFunc(v.able(addr, gone), func(name string) bool { return !slices.Contains(v.Settled, name) })
+		able := slices.DeleteFunc(v.able(addr, gone), func(name string) bool { return !slices.Contains(v.Stable, name) })
 		if len(able) == 0 {
 			continue
 		}
@@ -117,8 +117,8 @@ func shared(a *admin.Address) bool { return a.Home == "" && !a.NoFailback }
 // whyNot tells why a gateway can not have an address, "" if it has not said that.
 func whyNot(n *state.AddressNode, addr netip.Addr) string { return cmp.Or(n.Failed, n.Unable[addr]) }
 
-// able lists the gateways that can have an address: those whose services work, if there are any, and
-// of these its home and those that serve SMB, if any does.
+// able lists the gateways that can hold an address. It prefers gateways with working services, and among those the
+// preferred gateway and the gateways that serve SMB.
 func (v *View) able(addr netip.Addr, gone string) (out []string) {
 	for _, name := range v.Willing {
 		if n, known := v.Nodes[name]; known && whyNot(&n, addr) == "" && name != gone {

@@ -17,7 +17,7 @@ import (
 
 // world is a view that a test changes.
 func world(addresses int, gateways ...string) *View {
-	v := &View{Table: &Table{Nodes: map[string]state.AddressNode{}}, Willing: gateways, Settled: gateways}
+	v := &View{Table: &Table{Nodes: map[string]state.AddressNode{}}, Willing: gateways, Stable: gateways}
 	for i := range addresses {
 		v.List = append(v.List, admin.Address{Net: netip.MustParsePrefix(fmt.Sprintf("192.0.2.%d/24", i+1)), Interface: "eth0"})
 	}
@@ -33,10 +33,10 @@ func (v *View) follow() (moved bool) {
 	for _, a := range v.List {
 		addr := a.Net.Addr()
 		if to := plan[addr].Node; to != v.Owner(addr) {
-			turn := v.Turn(addr) + 1
+			epoch := v.Epoch(addr) + 1
 			delete(v.Nodes[v.Owner(addr)].Has, addr)
 			if to != "" {
-				v.Nodes[to].Has[addr] = state.AddressClaim{Turn: turn}
+				v.Nodes[to].Has[addr] = state.AddressClaim{Turn: epoch}
 			}
 			moved = true
 		}
@@ -44,8 +44,8 @@ func (v *View) follow() (moved bool) {
 	return moved
 }
 
-// settle follows until nothing moves.
-func (v *View) settle(t interface{ Fatal(...any) }) {
+// converge follows the plan until nothing moves.
+func (v *View) converge(t interface{ Fatal(...any) }) {
 	for range 10 * len(v.List) {
 		if !v.follow() {
 			return
@@ -56,7 +56,7 @@ func (v *View) settle(t interface{ Fatal(...any) }) {
 
 func TestAddressesAreSharedOut(t *testing.T) {
 	v := world(6, "n1", "n2", "n3")
-	v.settle(t)
+	v.converge(t)
 	for _, g := range v.Willing {
 		if n := len(v.Nodes[g].Has); n != 2 {
 			t.Errorf("%s has %d addresses of 6", g, n)
@@ -70,7 +70,7 @@ func TestEachNetworkIsSharedOut(t *testing.T) {
 	for i, net := range []string{"192.0.2.1/24", "198.51.100.1/24", "192.0.2.2/24", "198.51.100.2/24"} {
 		v.List[i].Net = netip.MustParsePrefix(net)
 	}
-	v.settle(t)
+	v.converge(t)
 	for i := range 2 {
 		if a, b := v.Owner(v.List[i].Net.Addr()), v.Owner(v.List[i+2].Net.Addr()); a == b {
 			t.Errorf("both addresses of %s are at %s", v.List[i].Net.Masked(), a)
@@ -78,46 +78,46 @@ func TestEachNetworkIsSharedOut(t *testing.T) {
 	}
 }
 
-// Who is lost is followed by the heir that was waiting, and who comes back gets some again.
-func TestTheHeirHasWhatALostGatewayHad(t *testing.T) {
+// The waiting heir replaces a failed gateway, and a gateway that returns gets some addresses again.
+func TestTheHeirTakesTheAddressesOfAFailedGateway(t *testing.T) {
 	v := world(6, "n1", "n2", "n3")
-	v.settle(t)
+	v.converge(t)
 	was, plan := v.Nodes["n1"].Has, v.Plan()
 	v.Willing = []string{"n2", "n3"}
-	v.Settled = v.Willing
+	v.Stable = v.Willing
 	for addr := range was {
 		if heir, next := plan[addr].Heir, v.Plan()[addr].Node; heir == "" || heir != next {
 			t.Errorf("%s goes to %q, its heir was %q", addr, next, heir)
 		}
 	}
-	v.settle(t)
+	v.converge(t)
 	v.Willing = []string{"n1", "n2", "n3"}
-	v.settle(t)
+	v.converge(t)
 	if v.Owner(v.List[0].Net.Addr()) == "n1" {
 		t.Error("an address goes to a gateway that has just come back")
 	}
-	v.Settled = v.Willing
-	v.settle(t)
+	v.Stable = v.Willing
+	v.converge(t)
 	if n := len(v.Nodes["n1"].Has); n < 1 {
 		t.Errorf("who came back has %d addresses", n)
 	}
 }
 
-func TestAnAddressIsAtHomeWhenThatCan(t *testing.T) {
+func TestAnAddressIsAtItsPreferredGatewayIfPossible(t *testing.T) {
 	v := world(1, "n1", "n2")
 	addr := v.List[0].Net.Addr()
 	v.List[0].Home = "n2"
-	v.settle(t)
+	v.converge(t)
 	if o := v.Owner(addr); o != "n2" {
 		t.Errorf("it is at %s", o)
 	}
 	v.Nodes["n2"].Unable[addr] = "eth0 has no link"
-	v.settle(t)
+	v.converge(t)
 	if o := v.Owner(addr); o != "n1" {
 		t.Errorf("it is at %s, which is not its home, but can", o)
 	}
 	v.Nodes["n1"].Unable[addr] = "it stops"
-	v.settle(t)
+	v.converge(t)
 	if p := v.Plan()[addr]; p.Node != "" || p.Why != "n1: it stops; n2: eth0 has no link" {
 		t.Errorf("nobody can have it: %+v", p)
 	}
@@ -134,7 +134,7 @@ func TestAddressesComeToRest(t *testing.T) {
 		v := world(rapid.IntRange(1, 8).Draw(t, "addresses"), names...)
 		for range 4 {
 			v.Willing = rapid.SliceOfDistinct(rapid.SampledFrom(names), func(s string) string { return s }).Draw(t, "willing")
-			v.Settled = v.Willing
+			v.Stable = v.Willing
 			for i := range v.List {
 				addr := v.List[i].Net.Addr()
 				v.List[i].Home = rapid.SampledFrom(append([]string{""}, names...)).Draw(t, "home")
@@ -145,7 +145,7 @@ func TestAddressesComeToRest(t *testing.T) {
 					}
 				}
 			}
-			v.settle(t)
+			v.converge(t)
 			for _, a := range v.List {
 				addr := a.Net.Addr()
 				able, owner := v.able(addr, ""), v.Owner(addr)
@@ -163,7 +163,7 @@ func TestEachPoolIsSharedOut(t *testing.T) {
 		v.List[i].Pool = v.Willing[i/2]
 		v.Nodes[v.Willing[i/2]].Has[v.List[i].Net.Addr()] = state.AddressClaim{Turn: 1}
 	}
-	v.settle(t)
+	v.converge(t)
 	for i := 0; i < len(v.List); i += 2 {
 		if at := v.Owner(v.List[i].Net.Addr()); at == v.Owner(v.List[i+1].Net.Addr()) {
 			t.Errorf("%s has a whole pool", at)
@@ -186,7 +186,7 @@ func TestWhatHasTheFewestConnectionsIsGivenBack(t *testing.T) {
 	s := Service{all: v.Table, has: n.Has, connections: map[netip.Addr]int{idle.Prev(): 5, idle: 1, idle.Next(): 2}}
 	n.Spare = s.spare()
 	v.Nodes["n1"] = n
-	if v.settle(t); v.Owner(idle) != "n2" || len(n.Has) != 2 {
+	if v.converge(t); v.Owner(idle) != "n2" || len(n.Has) != 2 {
 		t.Errorf("%+v", v.Nodes)
 	}
 }
@@ -200,7 +200,7 @@ func TestWithoutFailbackAnAddressGoesOnlyIfItIsMoved(t *testing.T) {
 		t.Errorf("one has moved: %+v", v.Nodes)
 	}
 	v.List[0].Moving = true
-	if v.settle(t); v.Owner(v.List[0].Net.Addr()) != "n2" {
+	if v.converge(t); v.Owner(v.List[0].Net.Addr()) != "n2" {
 		t.Errorf("it has not moved: %+v", v.Nodes)
 	}
 }
@@ -211,13 +211,13 @@ func TestAServiceThatFailsEverywhereTakesNoAddressAway(t *testing.T) {
 		n := v.Nodes[v.Willing[i]]
 		n.Ailing = "NFS: no answer"
 		v.Nodes[v.Willing[i]] = n
-		if v.settle(t); len(v.Nodes["n1"].Has) != want || len(v.Nodes["n2"].Has) != 3-want {
+		if v.converge(t); len(v.Nodes["n1"].Has) != want || len(v.Nodes["n2"].Has) != 3-want {
 			t.Errorf("with %d that ail: %+v", i+1, v.Nodes)
 		}
 	}
 }
 
-func TestAddressesGoToWhoServesSMBOrHome(t *testing.T) {
+func TestAddressesGoToAnSMBGatewayOrThePreferredOne(t *testing.T) {
 	v := crowded()
 	v.List[0].Home = "n1"
 	for _, c := range []struct {
@@ -227,17 +227,17 @@ func TestAddressesGoToWhoServesSMBOrHome(t *testing.T) {
 		n := v.Nodes["n2"]
 		n.SMB, n.Ailing = true, c.ailing
 		v.Nodes["n2"] = n
-		if v.settle(t); len(v.Nodes["n2"].Has) != c.want || len(v.Nodes["n1"].Has) != 3-c.want {
+		if v.converge(t); len(v.Nodes["n2"].Has) != c.want || len(v.Nodes["n1"].Has) != 3-c.want {
 			t.Errorf("%+v: %+v", c, v.Nodes)
 		}
 	}
 }
 
-// A home that has died is taken for willing a little longer, and must not have its heir let go.
+// A preferred gateway that has died counts as willing a little longer. Its heir must keep the address.
 func TestAnAddressStaysUntilItIsAwaited(t *testing.T) {
 	v := crowded()
 	v.List[0].Home = "n2"
-	s := seat{Service: &Service{conf: Config{Name: "n1"}}, a: v.List[0]}
+	s := candidate{Service: &Service{conf: Config{Name: "n1"}}, a: v.List[0]}
 	if s.locked.Store(true); !s.lingers(v, "n2") {
 		t.Error("it goes to who has said nothing")
 	}
@@ -256,7 +256,7 @@ func (noDocuments) Documents(context.Context, string) ([]ashlar.Document, uint64
 func TestAnAddressSaysWhyItIsNotOnItsPreferredGateway(t *testing.T) {
 	v := world(1, "n2")
 	v.List[0].Home = "n1"
-	v.settle(t)
+	v.converge(t)
 	all, err := v.Describe(t.Context(), noDocuments{})
 	if err != nil || len(all) != 1 || !strings.HasPrefix(all[0].Why, "not on its preferred gateway n1: ") {
 		t.Errorf("got %+v, %v", all, err)

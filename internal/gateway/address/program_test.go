@@ -86,7 +86,7 @@ func TestAGatewayThatStartsBrokenSaysSoAtOnce(t *testing.T) {
 		n := &node{masters: new(masters), name: "n1"}
 		s := Start(Config{
 			Name: n.name, Cluster: n, Logger: slog.New(slog.DiscardHandler), Machine: n, Dir: dir,
-			Gateways: func() (willing, settled []string, ok bool) { return nil, nil, false },
+			Gateways: func() (willing, stable []string, ok bool) { return nil, nil, false },
 			Services: map[string]Check{"NFS": func(context.Context) error { return errCut }},
 		})
 		synctest.Wait()
@@ -119,7 +119,7 @@ func TestATakeThatIsEndedBarsNobody(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		(&seat{Service: s, a: nowhere}).have(ctx, fakeLock{new(fakeCluster), make(chan struct{})})
+		(&candidate{Service: s, a: nowhere}).have(ctx, fakeLock{new(fakeCluster), make(chan struct{})})
 	}()
 	if _, err := os.ReadFile(told); err != nil { // returns when the program was told
 		t.Error(err)

@@ -70,9 +70,10 @@ func tickle(addr netip.Addr, all []state.AddressClient) error {
 	if err := unix.Bind(fd, sockaddr(addr)); err != nil {
 		return os.NewSyscallError("bind", err)
 	}
-	// What is sent to a client that does not answer ARP takes up room for seconds: others are not to wait for that.
-	const room = state.AddressConnectionsMax << 10
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, room) // or there is the usual
+	// A packet to a client that does not answer ARP occupies the send buffer for seconds, and must not delay other
+	// packets.
+	const bufferSize = state.AddressConnectionsMax << 10
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, bufferSize) // or there is the usual
 	var errs []error
 	for _, c := range all {
 		if c.From.Addr().Is4() == addr.Is4() {

@@ -27,8 +27,8 @@ const (
 	refusedFor = 10 * time.Second
 	// writeTimeout bounds the writing of what this gateway says.
 	writeTimeout = 2 * time.Second
-	// reasonsMax is how many bytes a gateway says of why it can not have addresses: that goes
-	// into one document with all of them.
+	// reasonsMax limits the bytes of a gateway's reasons for refusing addresses. All reasons go into one configuration
+	// record.
 	reasonsMax = 8 << 10
 )
 
@@ -66,8 +66,8 @@ type Config struct {
 	Cluster Cluster
 	// Gateways returns those that answer and are to serve, and those of them that have for a
 	// while; ok is false while that is not known.
-	Gateways func() (willing, settled []string, ok bool)
-	// Grace is how much later than the end of its lease a session is taken for lost.
+	Gateways func() (willing, stable []string, ok bool)
+	// Grace is the time from the end of a session's lease until the masters expire the session.
 	Grace  time.Duration
 	Logger *slog.Logger
 	// Dir is where directories with the administrator's programs are; "": there are none.
@@ -80,11 +80,11 @@ type Config struct {
 	Machine Machine
 }
 
-// Service has floating addresses be at this gateway when it is its turn.
+// Service holds the floating addresses that the plan assigns to this gateway.
 type Service struct {
 	conf     Config
 	machine  Machine
-	guard    guard
+	watchdog watchdog
 	servers  servers
 	checks   checks // of the administrator
 	services checks // of Config.Services
@@ -98,7 +98,7 @@ type Service struct {
 	all         *Table
 	has         map[netip.Addr]state.AddressClaim
 	refused     map[netip.Addr]refusal
-	lapsed      map[netip.Addr]state.AddressLapse
+	expired     map[netip.Addr]state.AddressLapse
 	released    map[netip.Addr]time.Time // when its last owner was heard to have removed it
 	connections map[netip.Addr]int       // how many those have that are here
 	leaving     bool
@@ -116,14 +116,14 @@ func Start(conf Config) *Service {
 	s := &Service{
 		conf: conf, machine: conf.Machine, ended: make(chan struct{}),
 		has: map[netip.Addr]state.AddressClaim{}, refused: map[netip.Addr]refusal{}, changed: make(chan struct{}),
-		lapsed: map[netip.Addr]state.AddressLapse{}, connections: map[netip.Addr]int{}, services: checks{own: conf.Services},
+		expired: map[netip.Addr]state.AddressLapse{}, connections: map[netip.Addr]int{}, services: checks{own: conf.Services},
 		released: map[netip.Addr]time.Time{}, servers: servers{all: map[*server]bool{}, here: map[netip.Addr]context.Context{}},
 	}
 	if conf.Dir != "" {
 		s.checks.dir, s.hooks = filepath.Join(conf.Dir, checksDir), filepath.Join(conf.Dir, hooksDir)
 	}
 	if s.machine == nil {
-		s.machine = &kernel{guard: &s.guard, log: conf.Logger}
+		s.machine = &kernel{watchdog: &s.watchdog, log: conf.Logger}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
@@ -174,7 +174,7 @@ func (s *Service) needed() bool {
 	return s.all != nil && len(s.all.List) > 0
 }
 
-// follow reads the documents whenever they have changed.
+// follow reads the configuration records whenever they change.
 func (s *Service) follow(ctx context.Context) {
 	for revision := uint64(0); ctx.Err() == nil; {
 		all, err := ReadTable(ctx, s.conf.Cluster)
@@ -196,14 +196,14 @@ func (s *Service) follow(ctx context.Context) {
 	}
 }
 
-// serve has a seat wait for each address that should be here, or is to be here next. What
-// the gateway has to say goes to words.
+// serve runs a candidate for each address that this gateway should hold now or next. It sends the gateway's reports to
+// words.
 func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan state.AddressNode) {
-	seats := map[admin.Address]*seat{}
+	candidates := map[admin.Address]*candidate{}
 	ended := make(chan admin.Address)
 	defer func() {
-		for len(seats) > 0 {
-			delete(seats, <-ended)
+		for len(candidates) > 0 {
+			delete(candidates, <-ended)
 		}
 	}()
 	tick := time.NewTicker(lookEvery)
@@ -214,7 +214,7 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan s
 			plan := v.Plan()
 			here := v.here(s.conf.Name, plan)
 			me := v.Nodes[s.conf.Name]
-			for a, o := range seats {
+			for a, o := range candidates {
 				o.faulty.Store(whyNot(&me, a.Net.Addr()) != "" || me.Ailing != "")
 				if here[a] {
 					o.unwanted = time.Time{}
@@ -223,12 +223,12 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan s
 				}
 			}
 			for a := range here {
-				if seats[a] != nil {
+				if candidates[a] != nil {
 					continue
 				}
 				sctx, cancel := context.WithCancel(ctx)
-				o := &seat{Service: s, a: a, cancel: cancel}
-				seats[a] = o
+				o := &candidate{Service: s, a: a, cancel: cancel}
+				candidates[a] = o
 				tasks.Go(func() {
 					o.run(sctx)
 					ended <- a
@@ -251,8 +251,8 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan s
 		case <-changed:
 		case <-look:
 		case a := <-ended:
-			seats[a].cancel()
-			delete(seats, a)
+			candidates[a].cancel()
+			delete(candidates, a)
 		case <-ctx.Done():
 			return
 		}
@@ -272,15 +272,15 @@ func (v *View) here(name string, plan map[netip.Addr]Place) map[admin.Address]bo
 
 // view returns what this gateway knows, nil if that is too little to go by.
 func (s *Service) view() *View {
-	willing, settled, ok := s.conf.Gateways()
+	willing, stable, ok := s.conf.Gateways()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !ok || s.all == nil {
 		return nil
 	}
 	me := state.AddressNode{Life: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
-	maps.DeleteFunc(s.lapsed, func(addr netip.Addr, _ state.AddressLapse) bool { return s.all.Find(addr) == nil })
-	me.Ailing, me.Spare, me.Lapsed = s.services.failed(), s.spare(), maps.Clone(s.lapsed)
+	maps.DeleteFunc(s.expired, func(addr netip.Addr, _ state.AddressLapse) bool { return s.all.Find(addr) == nil })
+	me.Ailing, me.Spare, me.Lapsed = s.services.failed(), s.spare(), maps.Clone(s.expired)
 	if s.conf.SMB != nil {
 		var serves bool
 		if me.SMB, serves = s.conf.SMB(); me.SMB && !serves {
@@ -290,7 +290,7 @@ func (s *Service) view() *View {
 	if me.Failed = s.checks.failed(); s.leaving {
 		me.Failed = "the gateway is stopping"
 	}
-	unable, room := s.machine.Unable(s.all.List), reasonsMax
+	unable, bytesLeft := s.machine.Unable(s.all.List), reasonsMax
 	for _, a := range s.all.List {
 		addr := a.Net.Addr()
 		why := unable[addr]
@@ -300,7 +300,7 @@ func (s *Service) view() *View {
 		if why == "" || me.Failed != "" {
 			continue
 		}
-		if room -= len(why); room < 0 {
+		if bytesLeft -= len(why); bytesLeft < 0 {
 			why = "cannot take the address"
 		}
 		me.Unable[addr] = why
@@ -308,7 +308,7 @@ func (s *Service) view() *View {
 	all := *s.all
 	all.Nodes = maps.Clone(all.Nodes)
 	all.Nodes[s.conf.Name] = me
-	return &View{Table: &all, Willing: willing, Settled: settled}
+	return &View{Table: &all, Willing: willing, Stable: stable}
 }
 
 // speak writes what this gateway has and can not have, whenever that is new.
@@ -358,7 +358,7 @@ func (s *Service) mine(a *admin.Address) bool {
 			n.Unable[addr] = "the gateway's lock on the address expired"
 		}
 		if name == s.conf.Name {
-			n.Has = map[netip.Addr]state.AddressClaim{addr: {Turn: v.Turn(addr) + 1}}
+			n.Has = map[netip.Addr]state.AddressClaim{addr: {Turn: v.Epoch(addr) + 1}}
 			delete(n.Unable, addr)
 			n.Failed = ""
 		}
@@ -372,7 +372,7 @@ func (s *Service) set(a *admin.Address, has bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if has {
-		s.has[a.Net.Addr()] = state.AddressClaim{Turn: s.all.Turn(a.Net.Addr()) + 1, Since: time.Now().Unix()}
+		s.has[a.Net.Addr()] = state.AddressClaim{Turn: s.all.Epoch(a.Net.Addr()) + 1, Since: time.Now().Unix()}
 	} else {
 		delete(s.has, a.Net.Addr())
 		delete(s.connections, a.Net.Addr())

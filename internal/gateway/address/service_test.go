@@ -16,7 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Whatever a gateway has to say of as many addresses as there may be, it is one document.
+// A gateway's report about the maximum number of addresses fits into one configuration record.
 func TestWhatAGatewaySaysIsOneDocument(t *testing.T) {
 	why := strings.Repeat("x", 200)
 	for what, say := range map[string]func(*Service, netip.Addr){

@@ -54,7 +54,7 @@ func ViewOf(all *Table, gateways []admin.GatewayInfo) *View {
 			v.Willing = append(v.Willing, g.Name)
 		}
 	}
-	v.Settled = v.Willing
+	v.Stable = v.Willing
 	return v
 }
 

@@ -35,5 +35,5 @@ func ReadTable(ctx context.Context, docs ashlar.DocumentReader) (*Table, error) 
 // Find returns the configuration of an address, or nil.
 func (t *Table) Find(addr netip.Addr) *admin.Address { return admin.FindAddress(t.List, addr) }
 
-// Turn returns the highest ownership epoch of an address.
-func (t *Table) Turn(addr netip.Addr) uint64 { return state.AddressTurn(t.Nodes, addr) }
+// Epoch returns the highest ownership epoch of an address.
+func (t *Table) Epoch(addr netip.Addr) uint64 { return state.AddressTurn(t.Nodes, addr) }

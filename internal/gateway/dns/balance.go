@@ -45,9 +45,9 @@ type balancer struct {
 	six bool
 	// sent is how many clients are on their way to each gateway: or all would be sent to one until its
 	// connections are counted again.
-	sent map[string]int
-	turn uint64
-	last map[netip.Addr]uint64 // turn of each address
+	sent     map[string]int
+	sequence uint64
+	last     map[netip.Addr]uint64 // sequence number of the last answer with each address
 }
 
 func newBalancers() [2]*balancer {
@@ -77,9 +77,9 @@ func (b *balancer) pick(policy admin.ZonePolicy, all []Candidate) (addr netip.Ad
 	best := slices.MinFunc(all, func(x, y Candidate) int {
 		return cmp.Or(cmp.Compare(cost(&x), cost(&y)), cmp.Compare(b.last[x.Address], b.last[y.Address]))
 	})
-	b.turn++
+	b.sequence++
 	b.sent[best.Gateway]++
-	b.last[best.Address] = b.turn
+	b.last[best.Address] = b.sequence
 	return best.Address, true
 }
 

@@ -13,7 +13,7 @@ const (
 	ServerLabel = "ns."
 	// mailLabel is likewise who to write to (RFC 2142 §7).
 	mailLabel = "hostmaster."
-	// nameMax leaves room for either in the longest name (RFC 1035 §2.3.4).
+	// nameMax leaves space for either label in the longest name (RFC 1035 §2.3.4).
 	nameMax = 253 - len(mailLabel)
 )
 

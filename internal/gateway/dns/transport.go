@@ -15,8 +15,8 @@ import (
 const (
 	// Port is where servers of the DNS listen.
 	Port = 53
-	// connectionsMax is how many there may be by TCP; the oldest makes room. idleMax is how long one
-	// may take for a question and its answer.
+	// connectionsMax limits the TCP connections. A new connection evicts the oldest. idleMax limits the time for a
+	// question and its answer.
 	connectionsMax = 128
 	idleMax        = 5 * time.Second
 	// questionsMax is how many questions by UDP are answered in a second for one network, and
@@ -63,7 +63,7 @@ func (s *service) datagrams(pc net.PacketConn) error {
 	}
 }
 
-// converse is the life of a connection (RFC 7766).
+// converse serves a TCP connection until it ends (RFC 7766).
 func (s *service) converse(ctx context.Context, c net.Conn) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()

@@ -132,7 +132,7 @@ func (s *security) ask(algorithms string, out *[]byte) error {
 	return nil
 }
 
-// forget ends the life of the challenge.
+// forget invalidates the challenge.
 func (s *security) forget() {
 	if s.challenge != nil {
 		s.server.challenges.Delete(string(s.challenge))

@@ -45,7 +45,7 @@ type conn struct {
 	segment atomic.Uint32 // the most data of a PDU to the initiator
 
 	role   atomic.Uint64 // work.go
-	helped atomic.Bool   // a worker runs a command beside the reader
+	helped atomic.Bool   // a worker runs a command concurrently with the reader
 
 	// Of the reader.
 	br     *bufio.Reader
@@ -57,9 +57,9 @@ type conn struct {
 	awaited awaited
 
 	// Guarded by Server.mu.
-	phase    phase
-	roleSeen uint64 // of Server.relieve
-	life     life   // of Server.watch
+	phase     phase
+	roleSeen  uint64    // of Server.relieve
+	keepAlive keepAlive // of Server.watch
 
 	closing   atomic.Bool
 	dismissed atomic.Bool // logged out: nobody takes its tasks over
@@ -68,7 +68,7 @@ type conn struct {
 func newConn(s *Server, ln net.Listener, nc net.Conn) *conn {
 	c := &conn{server: s, ln: ln, nc: nc, out: newSender(nc), from: addrPort(nc.RemoteAddr()), to: addrPort(nc.LocalAddr())}
 	c.p, c.trial = defaultConn, trialFirst
-	c.dated.since = scsi.Moment()
+	c.dated.since = scsi.Timestamp()
 	c.br = bufio.NewReaderSize(socket.NewReader(nc, s.o.Valid), readBuffer)
 	return c
 }
@@ -87,23 +87,23 @@ func (c *conn) run() {
 	err := c.login()
 	if err != nil {
 		c.fail(err)
-		c.server.settle(c, gone)
+		c.server.setPhase(c, gone)
 		return
 	}
 	switch {
 	case c.sess.nexus == nil: // it counts as one that logs in
 		_ = c.nc.SetDeadline(time.Now().Add(discoveryMax))
 	case c.slot.Admit():
-		c.server.settle(c, fullFeature)
+		c.server.setPhase(c, fullFeature)
 		c.sess.follow.Do(func() { c.server.running.Go(c.sess.followNexus) })
 	default:
-		c.end(errMadeRoom)
+		c.end(errEvicted)
 		return
 	}
 	c.serve()
 }
 
-var errMadeRoom = errors.New("connection closed because too many logins were in progress")
+var errEvicted = errors.New("connection closed because too many logins were in progress")
 
 // errRelieved ends a reader in whose place another one reads.
 var errRelieved = errors.New("another goroutine took over reading the iSCSI connection (an internal signal, not a failure)")
@@ -144,7 +144,7 @@ func (c *conn) end(err error) {
 		c.server.o.Log.Info("iscsi: connection lost", "initiator", c.sess.who.Name, "addr", c.from, "err", c.out.reason())
 	}
 	c.sess.leave(c, err)
-	c.server.settle(c, gone)
+	c.server.setPhase(c, gone)
 }
 
 // wrong is an error of the peer's that ends the connection.

@@ -112,7 +112,7 @@ func (s *session) disown(c *conn) {
 func (s *session) dismiss(c *conn) {
 	c.dismissed.Store(true)
 	s.abort(c)
-	s.settle(func(r *request) bool { return r.conn == c })
+	s.awaitTasks(func(r *request) bool { return r.conn == c })
 }
 
 // abort ends the tasks that still belong to a connection.

@@ -72,8 +72,8 @@ func TestWhatADroppedSessionHeldIsFreeForTheNext(t *testing.T) {
 				return c, do(t, c, &iscsitest.Command{LUN: lun1, CDB: cdb}).Status
 			}
 			old, held := status(1, x.hold)
-			if _, beside := status(2, x.then); held != 0 || beside == 0 {
-				t.Fatalf("status %#x for who holds it, %#x beside it", held, beside)
+			if _, other := status(2, x.then); held != 0 || other == 0 {
+				t.Fatalf("status %#x for the holder, %#x for another initiator", held, other)
 			}
 			_ = old.Close()
 			if _, after := status(3, x.then); after != 0 {

@@ -117,8 +117,7 @@ func TestDiscoveryEnds(t *testing.T) {
 	})
 }
 
-// RFC 7143 §11.19: a silent initiator is asked for a sign of life, and its
-// connection closed if it gives none.
+// RFC 7143 §11.19: an idle initiator gets a ping, and its connection is closed if it does not reply.
 func TestSilentInitiatorsAreAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, stop := inMemory(t, newDirectory(t), iscsi.Options{PingEvery: 5 * time.Second, SilentMax: 15 * time.Second})
@@ -203,7 +202,7 @@ func TestATargetSaysHowLongAnInitiatorMayBeSilent(t *testing.T) {
 }
 
 // With a nop_interval of 0 no initiator is ever asked, and none closed for being silent.
-func TestATargetNeedNotAskForASignOfLife(t *testing.T) {
+func TestATargetNeedNotSendPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDirectory(t)
 		d.access.Offers = map[string]string{"nop_interval": "0", "nop_count": "7"}

@@ -89,14 +89,14 @@ func (s *session) perform(f scsi.Function, r *request) scsi.Response {
 	answer := s.nexus.Manage(context.Background(), f, lun, uint64(tag))
 	s.resolve(incomplete, answer == scsi.FunctionComplete)
 	if answer == scsi.FunctionComplete {
-		s.settle(affected)
+		s.awaitTasks(affected)
 	}
 	return answer
 }
 
-// settle returns when no affected task is left: its tag may be used again once the
-// function is answered, and a response that it still got comes before that.
-func (s *session) settle(affected func(*request) bool) {
+// awaitTasks returns when no affected task is left. The initiator may reuse a task's tag after the response to the
+// function, so the task's own response must come first.
+func (s *session) awaitTasks(affected func(*request) bool) {
 	mine := func(r *request) bool { return r.begun && r.h.Opcode() == pdu.Command && affected(r) }
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -191,9 +191,9 @@ func (s *session) forestall(r *request) bool {
 		return false
 	}
 	s.early[sn] = nil
-	turn := s.advance(nil)
+	ready := s.advance(nil)
 	s.mu.Unlock()
-	act(turn)
+	act(ready)
 	return true
 }
 

@@ -37,8 +37,8 @@ func (n *negotiation) digest(key, list string) string {
 	return s
 }
 
-// settle negotiates one key, of those that either side may begin with.
-func (n *negotiation) settle(key, value string) string {
+// resolve negotiates one of the keys that either side may offer.
+func (n *negotiation) resolve(key, value string) string {
 	if key == headerDigest || key == dataDigest {
 		return n.digest(key, value)
 	}
@@ -64,7 +64,7 @@ func (n *negotiation) propose(out *[]byte) (await bool, err error) {
 		if len(n.offers) == 0 || n.seen[p.Key] || !n.leading && p.Key != headerDigest && p.Key != dataDigest {
 			continue
 		}
-		want := n.settle(p.Key, p.Value)
+		want := n.resolve(p.Key, p.Value)
 		if want == p.Value {
 			continue
 		}
@@ -80,7 +80,7 @@ func (n *negotiation) propose(out *[]byte) (await bool, err error) {
 // accept takes the initiator's answer to what was proposed.
 func (n *negotiation) accept(key, value string) error {
 	delete(n.proposed, key)
-	if n.settle(key, value) != value || value == answerReject {
+	if n.resolve(key, value) != value || value == answerReject {
 		return wrong("the initiator sent %s=%s, but the target offers %s", key, value, n.offers[key])
 	}
 	return nil

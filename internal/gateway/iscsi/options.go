@@ -31,7 +31,7 @@ type Options struct {
 	LoginTimeout time.Duration // from accepting a connection to its full feature phase
 	Window       uint32        // commands of an iSCSI session at once
 	MemoryMax    int64         // bytes of data of all commands; an iSCSI session may have a quarter
-	PingEvery    time.Duration // how long a connection is silent before it is asked for a sign of life
+	PingEvery    time.Duration // how long a connection may be idle before it gets a keep-alive ping
 	SilentMax    time.Duration // how long a connection may be silent
 }
 

@@ -21,7 +21,7 @@ func (c *conn) other(h *pdu.Header) error {
 	case pdu.LoginRequest:
 		return wrong("the initiator sent a login request although the login was already complete")
 	case pdu.SNACK:
-		c.out.waitRoom()
+		c.out.waitNotFull()
 		if c.sess.p.errorRecovery == 0 {
 			c.reject(pdu.ProtocolError, h)
 		} else {
@@ -32,7 +32,7 @@ func (c *conn) other(h *pdu.Header) error {
 		if err := c.skipData(n); err != nil {
 			return err
 		}
-		c.out.waitRoom()
+		c.out.waitNotFull()
 		c.reject(pdu.NotSupported, h)
 		return nil
 	}
@@ -43,7 +43,7 @@ func (c *conn) other(h *pdu.Header) error {
 		c.awaited.answer(h.Get(pdu.TransferTag))
 		return c.skipData(n)
 	}
-	c.out.waitRoom()
+	c.out.waitNotFull()
 	r := newRequest(c, h)
 	if n > 0 {
 		if !r.reserve(n) {
@@ -97,7 +97,7 @@ func (c *conn) pong(r *request) {
 	c.send(&r.reply, false, false)
 }
 
-// ping asks for a sign of life, which comes back with the tag.
+// ping sends a keep-alive ping. The reply carries the tag.
 func (c *conn) ping(tag uint32) {
 	r := &reply{}
 	h := r.add(pdu.NopIn, pdu.Final, numberShow, nil)

@@ -120,16 +120,16 @@ func (c *conn) resend(h *pdu.Header) {
 			}
 		}
 	}
-	room := size == 0 || q.reserve(size)
+	reserved := size == 0 || q.reserve(size)
 	for i := range again.pdus {
-		if p := &again.pdus[i]; room {
+		if p := &again.pdus[i]; reserved {
 			p.number, p.data = numberNone, append([]byte{}, p.data...)
 		}
 	}
 	o.mu.Unlock()
 	why := pdu.ProtocolError // it was never sent, or the initiator has said that it has it
 	switch {
-	case !room:
+	case !reserved:
 		why, again.pdus = pdu.SnackReject, again.pdus[:0]
 	case len(again.pdus) > 0:
 	case kind == pdu.SnackData:

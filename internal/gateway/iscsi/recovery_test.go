@@ -220,7 +220,7 @@ func TestWhatIsSentAgainTakesMemory(t *testing.T) {
 	}
 	acknowledged = c.ExpStatSN
 	small := do(t, c, read(0, 512))
-	for range 16 { // what was written takes no room any more
+	for range 16 { // written data does not count against the limit
 		c.ExpStatSN = acknowledged
 		if err := c.Send(snack(c, pdu.SnackData, small.Tag, 0, 0)); err != nil {
 			t.Fatal(err)

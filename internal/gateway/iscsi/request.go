@@ -35,7 +35,7 @@ type request struct {
 	sense    [2 + senseMax]byte
 
 	// Guarded by session.mu.
-	begun     bool // its turn came
+	begun     bool // the command order has reached it
 	alone     bool // no other request was there then
 	ready     bool // it runs, or is being given up: nobody else may touch it
 	receiving bool // the reader fills data
@@ -163,23 +163,23 @@ func (r *request) parse(extra []byte) error {
 	return nil
 }
 
-// deliver takes a request into the order, and acts on what has its turn.
+// deliver adds a request to the command order, and acts on the requests that are ready.
 func (c *conn) deliver(r *request) error {
-	turn, reject := c.sess.arrive(r)
+	ready, reject := c.sess.arrive(r)
 	if reject != 0 {
 		c.reject(reject, &r.h)
 		r.free()
-	} else if turn == r && r.next == nil {
+	} else if ready == r && r.next == nil {
 		if c.act(r) {
 			return c.start(r)
 		}
 		return nil
 	}
-	act(turn)
+	act(ready)
 	return nil
 }
 
-// act acts on requests of any connection whose turn has come late.
+// act acts on delayed requests of any connection that have become ready.
 func act(r *request) {
 	for r != nil {
 		next, s := r.next, r.sess

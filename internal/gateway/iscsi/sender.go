@@ -75,14 +75,14 @@ type sender struct {
 	conn   net.Conn
 	direct *socket.Writer // nil if conn is no socket; of whoever set busy
 
-	mu     sync.Mutex
-	room   sync.Cond // signalled when queue was taken
-	err    error     // set once
-	busy   bool      // somebody writes
-	statSN uint32    // the next
-	queue  []*reply
-	held   int      // bytes of data in queue
-	sent   []*reply // written, but not acknowledged: recovery.go
+	mu      sync.Mutex
+	notFull sync.Cond // signalled when queue was taken
+	err     error     // set once
+	busy    bool      // somebody writes
+	statSN  uint32    // the next
+	queue   []*reply
+	held    int      // bytes of data in queue
+	sent    []*reply // written, but not acknowledged: recovery.go
 
 	// Of whoever set busy.
 	active []*reply
@@ -92,7 +92,7 @@ type sender struct {
 
 func newSender(c net.Conn) *sender {
 	s := &sender{conn: c, direct: socket.NewWriter(c)}
-	s.room.L = &s.mu
+	s.notFull.L = &s.mu
 	return s
 }
 
@@ -221,7 +221,7 @@ func (c *conn) gather() bool {
 		return false
 	}
 	o.active, o.queue, o.held = o.queue, o.active[:0], 0
-	o.room.Broadcast()
+	o.notFull.Broadcast()
 	o.mu.Unlock()
 	head, sent := pdu.HeaderSize, uint64(0)
 	if c.p.headerDigest {
@@ -271,11 +271,11 @@ func (c *conn) retire(r *reply) {
 	}
 }
 
-// waitRoom waits until not too many replies are queued.
-func (o *sender) waitRoom() {
+// waitNotFull waits until the queue of replies is below its limit.
+func (o *sender) waitNotFull() {
 	o.mu.Lock()
 	for o.err == nil && len(o.queue) >= repliesMax {
-		o.room.Wait()
+		o.notFull.Wait()
 	}
 	o.mu.Unlock()
 }
@@ -298,7 +298,7 @@ func (c *conn) fail(err error) {
 	}
 	dropped := append(o.sent, o.queue...)
 	o.queue, o.sent = nil, nil
-	o.room.Broadcast()
+	o.notFull.Broadcast()
 	o.mu.Unlock()
 	_ = c.nc.Close()
 	c.awaited.end()

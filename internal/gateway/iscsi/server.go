@@ -57,8 +57,7 @@ func NewServer(dir Directory, o Options) *Server {
 
 var errServerClosed = errors.New("the gateway has stopped accepting iSCSI connections on this portal")
 
-// Serve accepts connections from ln until ctx ends or the server is closed. It
-// closes ln; connections live on.
+// Serve accepts connections from ln until ctx ends or the server is closed. It closes ln, but not the connections.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	s.mu.Lock()
 	if s.closed {
@@ -111,8 +110,8 @@ func (s *Server) accept(ln net.Listener, nc net.Conn, slot *socket.Slot) {
 	}()
 }
 
-// settle tells that a connection is in full feature phase, or gone.
-func (s *Server) settle(c *conn, to phase) {
+// setPhase records that a connection is in full feature phase, or gone.
+func (s *Server) setPhase(c *conn, to phase) {
 	s.mu.Lock()
 	c.phase = to
 	if to == gone {

@@ -245,10 +245,9 @@ func (s *session) abandon() {
 	}
 }
 
-// arrive takes a request into the order of commands (RFC 7143 §4.2.2.1). It
-// returns those, linked by next, whose turn has come; none, if others come first
-// or if the request is to be ignored.
-func (s *session) arrive(r *request) (turn *request, reject pdu.Reason) {
+// arrive adds a request to the command order (RFC 7143 §4.2.2.1). It returns the requests that are ready, linked by
+// next. There are none if other requests must come first, or if the request must be ignored.
+func (s *session) arrive(r *request) (ready *request, reject pdu.Reason) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ending {
@@ -268,9 +267,9 @@ func (s *session) arrive(r *request) (turn *request, reject pdu.Reason) {
 	if s.tasks[tag] != nil {
 		if !r.immediate { // its number is used up
 			s.early[sn] = nil
-			turn = s.advance(nil)
+			ready = s.advance(nil)
 		}
-		return turn, pdu.TaskInProgress
+		return ready, pdu.TaskInProgress
 	}
 	s.tasks[tag] = r
 	if old := s.parked[tag]; old != nil {
@@ -286,25 +285,25 @@ func (s *session) arrive(r *request) (turn *request, reject pdu.Reason) {
 		return nil, 0
 	}
 	s.expCmd.Store(expected + 1)
-	turn = s.begin(r)
+	ready = s.begin(r)
 	if len(s.early) > 0 {
-		turn = s.advance(turn)
+		ready = s.advance(ready)
 	}
 	if s.halting.Load() > 0 {
 		s.moved.Broadcast()
 	}
-	return turn, 0
+	return ready, 0
 }
 
-// advance begins the commands whose turn has come, and links them to turn, which
-// is one request or none. mu must be held.
-func (s *session) advance(turn *request) *request {
-	last := turn
+// advance begins the commands that have become ready, and links them to ready, which is one request or nil. mu must be
+// held.
+func (s *session) advance(ready *request) *request {
+	last := ready
 	for {
 		sn := s.expCmd.Load()
 		r, ok := s.early[sn]
 		if !ok {
-			return turn
+			return ready
 		}
 		delete(s.early, sn)
 		s.expCmd.Store(sn + 1)
@@ -317,7 +316,7 @@ func (s *session) advance(turn *request) *request {
 		case r == nil:
 			continue
 		case last == nil:
-			turn = r
+			ready = r
 		default:
 			last.next = r
 		}

@@ -17,13 +17,13 @@ import (
 
 // dated knows since when what arrives on a connection was sent.
 type dated struct {
-	since uint64 // a scsi.Moment that was over
+	since uint64 // a scsi.Timestamp from before the status was sent
 	sn    uint32 // whoever has received this status sequence number
 	next  uint64 // sends what follows after this one
 }
 
-// date returns a moment that was over when a PDU was sent that expects a status sequence
-// number. Only the reader calls it.
+// date returns a timestamp from before the initiator sent a PDU that expects a status sequence number. Only the reader
+// calls it.
 func (c *conn) date(expected uint32) uint64 {
 	d := &c.dated
 	if d.next != 0 && !pdu.Before(d.sn, expected) {
@@ -32,7 +32,7 @@ func (c *conn) date(expected uint32) uint64 {
 	if d.next != 0 {
 		d.since = d.next
 	}
-	d.next = scsi.Moment() // before the number: what has it is sent later
+	d.next = scsi.Timestamp() // before the number: what has it is sent later
 	c.out.mu.Lock()
 	d.sn = c.out.statSN
 	c.out.mu.Unlock()

@@ -16,8 +16,8 @@ var (
 	errReinstated = errors.New("the initiator replaced this connection with a new login")
 )
 
-// life is what is known of a silent connection.
-type life struct {
+// keepAlive is the keep-alive state of a connection.
+type keepAlive struct {
 	heard uint64        // PDUs received when it was looked at last
 	since time.Time     // when that number changed
 	asked time.Duration // how long it had been silent when it was asked last
@@ -26,7 +26,7 @@ type life struct {
 
 // patience is how long a connection may be silent: for ever, if it is zero.
 type patience struct {
-	ask   time.Duration // until it is asked for a sign of life
+	ask   time.Duration // idle time before a ping
 	again time.Duration // between that and the next time; 0 for only once
 	max   time.Duration // until it is closed
 }
@@ -55,8 +55,8 @@ func (o *Options) patience(offers map[string]string) patience {
 // watchEvery is how often connections are looked at.
 const watchEvery = 250 * time.Millisecond
 
-// watch asks silent connections for a sign of life and closes those that give
-// none, and all when this process may not serve any more.
+// watch pings idle connections, and closes those that do not reply. It closes all connections when this process may not
+// serve any more.
 func (s *Server) watch() {
 	t := time.NewTicker(min(watchEvery, s.o.PingEvery))
 	defer t.Stop()
@@ -77,7 +77,7 @@ func (s *Server) watch() {
 		}
 		now := time.Now()
 		s.mu.Lock()
-		silent := s.connections(func(c *conn) bool { return c.phase == fullFeature && !c.life.look(c.stats.received.Load(), now) })
+		silent := s.connections(func(c *conn) bool { return c.phase == fullFeature && !c.keepAlive.look(c.stats.received.Load(), now) })
 		s.mu.Unlock()
 		for _, c := range silent {
 			s.probe(c, now)
@@ -86,17 +86,17 @@ func (s *Server) watch() {
 }
 
 // look tells whether something was received since the last look.
-func (l *life) look(heard uint64, now time.Time) bool {
-	if heard == l.heard && !l.since.IsZero() {
+func (k *keepAlive) look(heard uint64, now time.Time) bool {
+	if heard == k.heard && !k.since.IsZero() {
 		return false
 	}
-	*l = life{heard: heard, since: now}
+	*k = keepAlive{heard: heard, since: now}
 	return true
 }
 
-// probe asks a silent connection, or closes it. Only watch uses life.
+// probe pings an idle connection, or closes it. Only watch uses keepAlive.
 func (s *Server) probe(c *conn, now time.Time) {
-	p, l := &c.sess.patience, &c.life
+	p, l := &c.sess.patience, &c.keepAlive
 	silence := now.Sub(l.since)
 	due := l.asked == 0 && p.ask > 0 && silence >= p.ask || p.again > 0 && silence/p.again > l.asked/p.again
 	owes, last := socket.Owes(c.nc)

@@ -48,8 +48,8 @@ const (
 	trialMax   = 1024
 )
 
-// shareMin is how long commands take of which a worker does some beside the reader:
-// less than that is not worth waking a thread.
+// shareMin is the duration of commands from which a worker runs some concurrently with the reader. Shorter commands are
+// not worth waking a thread.
 const shareMin = 10 * time.Microsecond
 
 // hands tells whether a command goes to a worker, because others wait and commands

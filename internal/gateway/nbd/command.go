@@ -71,7 +71,7 @@ func (c *conn) carryOut(t *task) {
 	}
 	n, err := c.do(t)
 	if err != nil {
-		if lost(err) || c.ctx.Err() != nil { // the client resends the request to the next server
+		if expired(err) || c.ctx.Err() != nil { // the client resends the request to the next server
 			t.hangUp = true
 			c.share.drop(c.open)
 			return
@@ -82,10 +82,10 @@ func (c *conn) carryOut(t *task) {
 	}
 	switch {
 	case t.cmd == cmdRead && n > 0:
-		binary.BigEndian.PutUint64(t.buf[replyRoom-8:], t.off)
+		binary.BigEndian.PutUint64(t.buf[replyHeadroom-8:], t.off)
 		t.seal(c.structured, chunkData, 8, n)
 	case t.cmd == cmdBlockStatus:
-		binary.BigEndian.PutUint32(t.buf[replyRoom-4:], allocationID)
+		binary.BigEndian.PutUint32(t.buf[replyHeadroom-4:], allocationID)
 		t.seal(true, chunkBlockStatus, 4, n)
 	default:
 		t.seal(c.structured, chunkNone, 0, 0)
@@ -117,9 +117,8 @@ func (c *conn) do(t *task) (int, error) {
 	return c.blockStatus(t)
 }
 
-// zero carries out TRIM and WRITE_ZEROES. A range that must have room afterwards
-// is written, which is no faster than a write: together with FAST_ZERO that is
-// refused.
+// zero executes TRIM and WRITE_ZEROES. A range that must stay allocated is written. That is no faster than a write, so
+// it is refused with FAST_ZERO.
 func (c *conn) zero(t *task, fua bool) error {
 	if t.n == 0 {
 		return nil

@@ -17,9 +17,8 @@ import (
 
 // conn is a connection that has chosen an export (Transmission).
 //
-// Its workers take turns at reading. Whoever has read a request hands the turn
-// to another worker and carries the request out itself, to the end of its reply:
-// the way of a request has one hand-over, and no queue.
+// Its workers use the leader/followers pattern. The worker that has read a request passes the reader role to another
+// worker, and then executes the request and sends its reply. A request therefore needs one handover and no queue.
 type conn struct {
 	server *Server
 	ctx    context.Context
@@ -34,11 +33,11 @@ type conn struct {
 	structured bool
 	status     bool // base:allocation was chosen
 
-	workers sync.WaitGroup
-	turn    chan struct{} // closed after the last request
-	waiting atomic.Int32  // workers that wait for the turn
+	workers    sync.WaitGroup
+	readerRole chan struct{} // closed after the last request
+	waiting    atomic.Int32  // workers that wait for the reader role
 
-	// Of whoever has the turn.
+	// Only the worker with the reader role uses these.
 	r       *bufio.Reader
 	head    [requestHeader]byte
 	started int   // workers
@@ -55,7 +54,7 @@ type conn struct {
 	sending bool    // somebody sends, and will send what is ready
 
 	// Of whoever sends.
-	spare  []*task        // the slice that takes turns with ready
+	spare  []*task        // alternates with ready (double buffering)
 	vec    net.Buffers    // the replies at hand
 	left   net.Buffers    // what of vec is not sent yet
 	quick  *socket.Writer // nil if the connection is no socket
@@ -67,7 +66,7 @@ func newConn(ctx context.Context, h *handshake) *conn {
 		server: h.server, ctx: ctx, net: h.net, share: h.share, open: h.dev, dev: h.dev.dev,
 		structured: h.structured, status: h.meta == h.share, r: h.r,
 		lastRead: make(chan struct{}), delayed: semaphore.NewWeighted(connDelayedMax),
-		turn: make(chan struct{}, 1), room: semaphore.NewWeighted(connMemoryMax),
+		readerRole: make(chan struct{}, 1), room: semaphore.NewWeighted(connMemoryMax),
 		quick: socket.NewWriter(h.net), reported: h.dev.loss.confirmed.Load(),
 	}
 }
@@ -76,7 +75,7 @@ func newConn(ctx context.Context, h *handshake) *conn {
 // server stops, and every request that was read is done.
 func (c *conn) run() error {
 	c.started = 1
-	c.turn <- struct{}{}
+	c.readerRole <- struct{}{}
 	c.work()
 	c.workers.Wait()
 	clean := c.goodbye && !c.broken
@@ -92,11 +91,11 @@ func (c *conn) run() error {
 	return c.ended
 }
 
-// work reads and carries out requests in turn with other workers.
+// work alternates between reading a request and executing it.
 func (c *conn) work() {
 	for {
 		c.waiting.Add(1)
-		_, ok := <-c.turn
+		_, ok := <-c.readerRole
 		if c.waiting.Add(-1); !ok {
 			return
 		}
@@ -105,26 +104,25 @@ func (c *conn) work() {
 			if !errors.Is(err, io.EOF) {
 				c.ended = err
 			}
-			close(c.turn)
+			close(c.readerRole)
 			close(c.lastRead)
 			return
 		}
-		c.pass()
+		c.passReaderRole()
 		c.serve(t)
 	}
 }
 
-// pass lets another worker read. There are as many as there were ever requests
-// at once.
-func (c *conn) pass() {
+// passReaderRole lets another worker read. The number of workers is the peak number of concurrent requests.
+func (c *conn) passReaderRole() {
 	if c.waiting.Load() == 0 && c.started < connRequestsMax {
 		c.started++
 		c.workers.Go(c.work)
 	}
-	c.turn <- struct{}{}
+	c.readerRole <- struct{}{}
 }
 
-// next reads a request with its data. The caller has the turn.
+// next reads a request with its data. The caller has the reader role.
 func (c *conn) next() (*task, error) {
 	if _, err := io.ReadFull(c.r, c.head[:]); err != nil {
 		return nil, err

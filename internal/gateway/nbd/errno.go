@@ -35,10 +35,9 @@ func errnoOf(err error) errno {
 	return errIO
 }
 
-// lost tells whether a device is of no more use, because the session that owned it
-// is lost. Its clients are disconnected without an answer: those that can connect
-// again repeat what was not answered, on a device that is opened anew.
-func lost(err error) bool { return ashlar.KindOf(err) == ashlar.NoSession }
+// expired reports whether a device is unusable, because the session that owned it has expired. Its clients are
+// disconnected without a reply. A client that reconnects repeats its unanswered requests on a newly opened device.
+func expired(err error) bool { return ashlar.KindOf(err) == ashlar.NoSession }
 
 // errSlow answers FAST_ZERO where zeroing is no faster than writing.
 var errSlow = ashlar.E("zero", ashlar.Unsupported, "", errors.New("fast zeroing was requested, but zeroing this range is no faster than writing it"))

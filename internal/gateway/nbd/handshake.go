@@ -22,7 +22,7 @@ const readAhead = 32 << 10
 // chosen an export.
 type handshake struct {
 	server *Server
-	admit  func() bool     // lets the client in, if there is room for one more
+	admit  func() bool     // admits the client, unless the server is full
 	ctx    context.Context // ends with the time that a handshake may take
 	net    net.Conn
 	r      *bufio.Reader

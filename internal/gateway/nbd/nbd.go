@@ -16,8 +16,8 @@
 // connections to one export, TLS. Extended headers are refused, as the protocol
 // allows, and clients go on without.
 //
-// Lock order: a share's turn, then nothing; conn.mu, then nothing; bytewise.mu, then
-// nothing. Only lossReport.mu is held during a call to a Device.
+// Lock order: share.lock, then nothing; conn.mu, then nothing; bytewise.mu, then nothing. Only lossReport.mu is held
+// during a call to a Device.
 package nbd
 
 import (
@@ -41,7 +41,7 @@ type Device interface {
 	// WriteAt stores p on every copy; with sync on stable storage, too (FUA).
 	// It does not keep p.
 	WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error
-	// Zero makes a range zeros and gives its room back where it can.
+	// Zero zeroes a range, and deallocates it where it can.
 	Zero(ctx context.Context, off, n uint64) error
 	// ZeroSync zeroes ranges, given as start and end, on stable storage. It leaves the report of
 	// lost writes to the next Sync.
@@ -94,9 +94,8 @@ type Config struct {
 // The limits of a server. Together they bound its memory: buffers to
 // memoryMax, handshakes to handshakesMax * optionMax.
 const (
-	// connectionsMax is how many clients may have an export open, one more is sent away;
-	// handshakesMax how many others may be in their handshake, the oldest silent one
-	// makes room for one more.
+	// connectionsMax limits the clients that have an export open. Further clients are refused. handshakesMax limits the
+	// clients in the handshake. A further client evicts the oldest idle one.
 	connectionsMax = 1024
 	handshakesMax  = 128
 	// handshakeMax is how long a client may take until it has chosen an export,

@@ -101,8 +101,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	return err
 }
 
-// serve is the life of a connection. Its requests are carried out under work,
-// which outlives ctx for a while.
+// serve serves a connection until it ends. Its requests run under work, which outlives ctx for a while.
 func (s *Server) serve(ctx, work context.Context, raw net.Conn, slot *socket.Slot) {
 	keepAlive(raw)
 	defer context.AfterFunc(work, func() { _ = raw.Close() })()

@@ -11,9 +11,9 @@ import (
 // share is an export and its device, which all its clients have in common.
 type share struct {
 	Export
-	// turn is held while the device is opened or given up, and by whoever looks
-	// at what is below. It is a channel so that waiting for it can end.
-	turn chan struct{}
+	// lock guards the fields below, and is held while the device is opened or closed. It is a channel so that a wait
+	// can be canceled.
+	lock chan struct{}
 	now  *opened // nil: nobody has it open
 	// interrupted is set from an unexpected end of a connection until a writer has disconnected cleanly.
 	interrupted atomic.Bool
@@ -29,7 +29,7 @@ type opened struct {
 	goodbye atomic.Bool // the latest connection has ended cleanly
 }
 
-func newShare(e Export) *share { return &share{Export: e, turn: make(chan struct{}, 1)} }
+func newShare(e Export) *share { return &share{Export: e, lock: make(chan struct{}, 1)} }
 
 // open returns the device for one more client.
 func (s *share) open(ctx context.Context, c net.Conn) (*opened, error) {
@@ -37,8 +37,8 @@ func (s *share) open(ctx context.Context, c net.Conn) (*opened, error) {
 		return s.join(ctx, c)
 	}
 	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
+	case s.lock <- struct{}{}:
+		defer func() { <-s.lock }()
 	case <-ctx.Done():
 		return nil, ashlar.E("open", ashlar.Timeout, s.Name, ctx.Err())
 	}
@@ -55,8 +55,8 @@ func (s *share) open(ctx context.Context, c net.Conn) (*opened, error) {
 
 // close takes a client off a device, which is given up after the last.
 func (s *share) close(o *opened) {
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
 	if o.users--; o.users > 0 {
 		return
 	}
@@ -66,12 +66,12 @@ func (s *share) close(o *opened) {
 	}
 }
 
-// drop makes the next client open the device anew. Those who have it keep it
-// until they notice that it is lost.
+// drop makes the next client open the device again. Current clients keep it until they notice that its session has
+// expired.
 func (s *share) drop(o *opened) {
 	s.interrupted.Store(true)
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
 	if s.now == o {
 		s.now = nil
 	}

@@ -23,7 +23,7 @@ type extents struct {
 	n, max int
 }
 
-// add takes a run; false if it has no more room.
+// add appends a run. It returns false if the list is full.
 func (e *extents) add(n uint64, status uint32) bool {
 	if n == 0 {
 		return true

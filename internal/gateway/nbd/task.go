@@ -8,9 +8,8 @@ import (
 )
 
 const (
-	// replyRoom is kept free before the data of a task, for any header: so a
-	// reply is one piece of memory.
-	replyRoom = 32
+	// replyHeadroom is reserved for a header in front of a task's data, so that a reply is contiguous in memory.
+	replyHeadroom = 32
 	// messageMax is the longest text that goes with an error.
 	messageMax = 1024
 )
@@ -20,26 +19,26 @@ type task struct {
 	request
 	code   errno
 	why    string // goes with code to clients that show it
-	hangUp bool   // the device is lost: no answer
-	buf    []byte // replyRoom and a power of two
+	hangUp bool   // the device's session has expired: send no reply
+	buf    []byte // replyHeadroom plus a power of two
 	out    []byte // the reply, in buf
 }
 
 // Free tasks and their buffers are reused.
 var (
 	tasks   = sync.Pool{New: func() any { return new(task) }}
-	buffers = bufpool.New(payloadMax, replyRoom)
+	buffers = bufpool.New(payloadMax, replyHeadroom)
 )
 
-// newTask returns a task with a buffer of n bytes or more as soon as there is
-// room for it. c.ctx must not be used up by then.
+// newTask returns a task with a buffer of at least n bytes, as soon as the connection's memory limit allows it. c.ctx
+// must still be live then.
 func (c *conn) newTask(n int) (*task, error) {
 	size := int64(bufpool.Size(n))
-	if err := c.room.Acquire(c.ctx, roomOf(size)); err != nil {
+	if err := c.room.Acquire(c.ctx, memoryOf(size)); err != nil {
 		return nil, err
 	}
 	if err := c.server.memory.Acquire(c.ctx, size); err != nil {
-		c.room.Release(roomOf(size))
+		c.room.Release(memoryOf(size))
 		return nil, err
 	}
 	t := tasks.Get().(*task)
@@ -49,31 +48,31 @@ func (c *conn) newTask(n int) (*task, error) {
 
 // free ends a task.
 func (c *conn) free(t *task) {
-	size := int64(len(t.buf) - replyRoom)
+	size := int64(len(t.buf) - replyHeadroom)
 	buffers.Put(t.buf)
 	*t = task{}
 	tasks.Put(t)
 	c.server.memory.Release(size)
-	c.room.Release(roomOf(size))
+	c.room.Release(memoryOf(size))
 }
 
-// roomOf is what a task takes of its connection's memory: small ones so much
-// that there are never more than connRequestsMax.
-func roomOf(size int64) int64 { return max(size, connMemoryMax/connRequestsMax) }
+// memoryOf returns the memory that a task counts against its connection. The minimum limits a connection to
+// connRequestsMax tasks.
+func memoryOf(size int64) int64 { return max(size, connMemoryMax/connRequestsMax) }
 
 // data is the part of the buffer that holds what is read or written.
-func (t *task) data(n int) []byte { return t.buf[replyRoom : replyRoom+n] }
+func (t *task) data(n int) []byte { return t.buf[replyHeadroom : replyHeadroom+n] }
 
 // seal makes the reply: a chunk with n bytes of data if structured, a simple
 // reply otherwise. extra bytes of the chunk's payload stand before the data and
 // are written already.
 func (t *task) seal(structured bool, kind uint16, extra, n int) {
 	if !structured {
-		t.out = t.buf[replyRoom-simpleHeader : replyRoom+n]
+		t.out = t.buf[replyHeadroom-simpleHeader : replyHeadroom+n]
 		putSimple(t.out, t.code, t.cookie)
 		return
 	}
-	t.out = t.buf[replyRoom-extra-chunkHeader : replyRoom+n]
+	t.out = t.buf[replyHeadroom-extra-chunkHeader : replyHeadroom+n]
 	putChunk(t.out, kind, t.cookie, extra+n)
 }
 
@@ -84,7 +83,7 @@ func (t *task) sealError(structured bool) {
 		return
 	}
 	n := copy(t.data(messageMax), t.why)
-	binary.BigEndian.PutUint32(t.buf[replyRoom-6:], uint32(t.code))
-	binary.BigEndian.PutUint16(t.buf[replyRoom-2:], uint16(n))
+	binary.BigEndian.PutUint32(t.buf[replyHeadroom-6:], uint32(t.code))
+	binary.BigEndian.PutUint16(t.buf[replyHeadroom-2:], uint16(n))
 	t.seal(true, chunkError, 6, n)
 }

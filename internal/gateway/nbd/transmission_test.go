@@ -220,7 +220,7 @@ func TestErrorsOfTheDeviceAreAnswered(t *testing.T) {
 
 // A device that belongs to somebody else now is opened anew for clients that
 // come back; they repeat what was not answered.
-func TestClientsOfALostDeviceAreSentAway(t *testing.T) {
+func TestClientsOfAnExpiredDeviceAreDisconnected(t *testing.T) {
 	d := newFile(t, 1<<20)
 	var gone atomic.Bool
 	gone.Store(true)

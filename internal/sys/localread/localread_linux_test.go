@@ -15,14 +15,14 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-const hosts = "ASHLAR_LOCALREAD_HOST"
+const servers = "ASHLAR_LOCALREAD_HOST"
 
-// TestMain is a host, too, for a test that kills one.
+// TestMain also acts as a server, for the test that kills one.
 func TestMain(m *testing.M) {
-	if os.Getenv(hosts) == "" {
+	if os.Getenv(servers) == "" {
 		os.Exit(m.Run())
 	}
-	h, err := NewHost()
+	h, err := NewServer()
 	if err != nil {
 		panic(err)
 	}
@@ -43,17 +43,17 @@ func ok(t *testing.T, err error) {
 	}
 }
 
-func visit(t *testing.T, h *Host) *Guest {
+func visit(t *testing.T, h *Server) *Reader {
 	t.Helper()
 	fd, token := h.Page()
-	g, err := Visit(uint32(os.Getpid()), uint32(fd), token)
+	g, err := OpenReader(uint32(os.Getpid()), uint32(fd), token)
 	ok(t, err)
 	t.Cleanup(g.Leave)
 	return g
 }
 
 func TestWhatIsReadCountsIfNothingChangedMeanwhile(t *testing.T) {
-	h, err := NewHost()
+	h, err := NewServer()
 	ok(t, err)
 	defer h.Close()
 	g := visit(t, h)
@@ -100,10 +100,10 @@ func TestWhatIsReadCountsIfNothingChangedMeanwhile(t *testing.T) {
 }
 
 // Others learn that a process is dead by its connections. What it had lent must be void by then.
-func TestAKilledHostIsReadNoMoreOnceItsFilesAreClosed(t *testing.T) {
+func TestAKilledServerIsReadNoMoreOnceItsFilesAreClosed(t *testing.T) {
 	for range 20 {
 		cmd := exec.Command(os.Args[0])
-		cmd.Env = append(os.Environ(), hosts+"=1")
+		cmd.Env = append(os.Environ(), servers+"=1")
 		_, err := cmd.StdinPipe()
 		ok(t, err)
 		out, err := cmd.StdoutPipe()
@@ -116,17 +116,17 @@ func TestAKilledHostIsReadNoMoreOnceItsFilesAreClosed(t *testing.T) {
 		ok(t, err)
 		b, err := hex.DecodeString(token)
 		ok(t, err)
-		g, err := Visit(uint32(cmd.Process.Pid), fd, Token(b))
+		g, err := OpenReader(uint32(cmd.Process.Pid), fd, Token(b))
 		ok(t, err)
 		n := g.Begin(p)
 		if !g.Holds(p, n, clock.Real.Now()) {
-			t.Fatal("a host that lives is not read")
+			t.Fatal("a running server is not read")
 		}
 		ok(t, cmd.Process.Kill())
 		_, err = io.Copy(io.Discard, out) // until its end is closed
 		ok(t, err)
 		if g.Holds(p, n, clock.Real.Now()) {
-			t.Error("a host was read after its files were closed")
+			t.Error("a server was read after its files were closed")
 		}
 		g.Leave()
 		_ = cmd.Wait() // it was killed
@@ -134,21 +134,21 @@ func TestAKilledHostIsReadNoMoreOnceItsFilesAreClosed(t *testing.T) {
 }
 
 func TestOnlyThePageThatIsMeantIsVisited(t *testing.T) {
-	h, err := NewHost()
+	h, err := NewServer()
 	ok(t, err)
 	defer h.Close()
 	fd, token := h.Page()
 	token[0]++
-	if _, err := Visit(uint32(os.Getpid()), uint32(fd), token); err == nil {
+	if _, err := OpenReader(uint32(os.Getpid()), uint32(fd), token); err == nil {
 		t.Error("visited a page with another token")
 	}
-	if _, err := Visit(uint32(os.Getpid()), 0, token); err == nil {
+	if _, err := OpenReader(uint32(os.Getpid()), 0, token); err == nil {
 		t.Error("visited a file that is no page")
 	}
 }
 
 func TestSlotsAreUsedAgain(t *testing.T) {
-	h, err := NewHost()
+	h, err := NewServer()
 	ok(t, err)
 	defer h.Close()
 	for range 2 {

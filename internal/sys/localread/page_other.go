@@ -7,14 +7,14 @@ import (
 	"os"
 )
 
-// Direct reads need /proc and robust futexes. On other systems than Linux, NewHost and Visit
-// fail, and every read goes through the chunkserver.
+// Direct reads need /proc and robust futexes. On other systems than Linux, NewServer and OpenReader fail, and every
+// read goes through the chunkserver.
 
 func createPage() (*os.File, error)        { return nil, errors.ErrUnsupported }
 func mapPage(*os.File, bool) (page, error) { return nil, errors.ErrUnsupported }
 func (page) unmap() error                  { return errors.ErrUnsupported }
 
-type life struct{}
+type livenessThread struct{}
 
-func live(page) (*life, error) { return nil, errors.ErrUnsupported }
-func (*life) end()             {}
+func startLivenessThread(page) (*livenessThread, error) { return nil, errors.ErrUnsupported }
+func (*livenessThread) end()                            {}

@@ -59,7 +59,7 @@ type besideKey struct {
 
 // besidePage is the page of a primary. besides.mu guards it.
 type besidePage struct {
-	*localread.Guest
+	*localread.Reader
 	users int
 	slow  atomic.Int64 // the clock.Time until when only what is in memory is read
 
@@ -83,7 +83,7 @@ type beside struct {
 	asked  wire.Address // for which it was given
 }
 
-// readBeside fills p with whole blocks of a chunk if they are in memory, and tells whether it did.
+// setDelegatedImage fills p with whole blocks of a chunk if they are in memory, and tells whether it did.
 // If not p may have been written to, and disk is how to read them if that may be tried.
 func (s *Store) readBeside(ref *Ref, k *known, chunk uint32, p []byte, off uint32) (done bool, disk *besideDisk) {
 	if s.openFile == nil || k == nil || k.addr == "" {
@@ -326,11 +326,11 @@ func (x *besides) visit(addr string, r *wire.FilesBeside) *besidePage {
 	defer x.mu.Unlock()
 	p := x.pages[r.Token]
 	if p == nil {
-		g, err := localread.Visit(r.Process, r.Page, r.Token)
+		g, err := localread.OpenReader(r.Process, r.Page, r.Token)
 		if err != nil {
 			return nil
 		}
-		p = &besidePage{Guest: g, unreported: unreported{addr: addr}}
+		p = &besidePage{Reader: g, unreported: unreported{addr: addr}}
 		x.pages[r.Token] = p
 	}
 	p.users++

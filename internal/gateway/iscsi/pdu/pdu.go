@@ -90,7 +90,7 @@ const (
 // NoTag is the tag of what belongs to no task, or asks for no answer.
 const NoTag = 0xffffffff
 
-// Flags of byte 1, beside Final, by opcode.
+// Flags of byte 1 other than Final, by opcode.
 const (
 	Final     = 0x80 // all
 	Read      = 0x40 // Command

@@ -66,7 +66,7 @@ func TestANexusOvertakesItselfThroughAnotherGateway(t *testing.T) {
 		defer release()
 		return a.Status
 	}
-	old.Since, old.Waiter = Moment(), &word{}
+	old.Since, old.Waiter = Timestamp(), &word{}
 	if newer, older := forward("b", writeOf(2)), forward("a", old); newer != Good || older != Busy {
 		t.Errorf("the newer write ended with %v, and the abandoned one with %v", newer, older)
 	}

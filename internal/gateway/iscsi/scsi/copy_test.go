@@ -89,8 +89,8 @@ func TestExtendedCopyRefusesWhatItDoesNotKnow(t *testing.T) {
 		b[at] = v
 		return b
 	}
-	stranger := &Unit{}
-	stranger.config.Store(&Config{ID: 99})
+	unknown := &Unit{}
+	unknown.config.Store(&Config{ID: 99})
 	for name, c := range map[string]struct {
 		list []byte
 		how  string
@@ -100,7 +100,7 @@ func TestExtendedCopyRefusesWhatItDoesNotKnow(t *testing.T) {
 		"inline data":            {broken(15, 1), "26/00"},
 		"a short list":           {good[:10], "1a/00"},
 		"a segment list too far": {broken(11, 200), "1a/00"},
-		"an unknown unit":        {copyList(1, []*Unit{stranger}, segmentOf{0, 0, 1, 0, 9}), "0d/02"},
+		"an unknown unit":        {copyList(1, []*Unit{unknown}, segmentOf{0, 0, 1, 0, 9}), "0d/02"},
 		"an unknown index":       {copyList(1, one, segmentOf{0, 1, 1, 0, 9}), "0d/02"},
 		"a source that ends":     {copyList(1, one, segmentOf{0, 0, 2, testSize/512 - 1, 9}), "00/00"},
 		"too many segments":      {copyList(1, one, make([]segmentOf, copySegmentsMax+1)...), "26/08"},

@@ -154,8 +154,8 @@ func TestCompareAndWrite(t *testing.T) {
 	want(t, do(n, strings.Replace(cdb, "01 00 00", "00 00 00", 1)), "good")
 }
 
-// Many count in one block, each with COMPARE AND WRITE: nothing is lost, also
-// while others write beside it in the same region.
+// Many initiators increment a counter in one block with COMPARE AND WRITE. No update is lost, even while others write
+// to the same region.
 func TestCompareAndWriteIsOneStep(t *testing.T) {
 	f := setup(t, Config{}, 512)
 	yields(f)

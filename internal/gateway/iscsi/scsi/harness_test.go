@@ -61,8 +61,7 @@ type reply struct {
 	ok bool
 }
 
-// do runs a command at LUN 1, given in hexadecimal with spaces, with room for 1
-// MiB.
+// do runs a command at LUN 1, given in hexadecimal with spaces, with a buffer of 1 MiB.
 func do(n *Nexus, cdb string, out ...byte) reply {
 	return send(n, &Command{LUN: lun1, CDB: unhex(cdb), Out: out, InMax: 1 << 20})
 }

@@ -33,7 +33,7 @@ var modePages = []usualPage{
 	// Control: TST = 001b, D_SENSE; QUEUE ALGORITHM MODIFIER = 1; SWP; TAS.
 	{ModePage{0x0a, 0, []byte{0x20, 0x10, 0x00, 0x40, 0, 0, 0xff, 0xff, 0, 0}},
 		[]bit{{0, 0x04, ModeDescriptorSense, false}, {2, 0x08, ModeWriteProtect, false}}, [][2]int{{6, 8}, {8, 10}}},
-	// Control Extension: IALUAE, as an image goes to another gateway when its own is lost.
+	// Control Extension: IALUAE, because an image fails over to another gateway.
 	{ModePage{0x0a, 1, append([]byte{0x01}, make([]byte, 27)...)}, nil, nil},
 	// Power Condition: no timers. Windows wants the page to be there.
 	{ModePage{0x1a, 0, make([]byte, 38)}, nil, [][2]int{{2, 6}, {6, 10}, {10, 14}, {14, 18}, {18, 22}}},

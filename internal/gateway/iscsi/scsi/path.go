@@ -16,9 +16,9 @@ const tasksMax = 1024
 // and a task set of its own (TST = 001b, SPC-4 §7.5.8), so that nexuses never
 // wait for each other.
 type path struct {
-	nexus *Nexus
-	unit  *Unit // nil: the commands are for LUNs that are not there
-	guest bool  // of another gateway, which keeps the unit attentions
+	nexus     *Nexus
+	unit      *Unit // nil: the commands are for LUNs that are not there
+	forwarded bool  // of another gateway, which keeps the unit attentions
 
 	verdict  atomic.Pointer[verdict]
 	attended atomic.Bool // there are attentions
@@ -163,8 +163,8 @@ func (p *path) conflicts(a access) bool {
 	return a > v.allowed
 }
 
-// releaseTime is how long the end of a nexus waits for the Keeper. After that
-// whoever meets the reservation sees to it.
+// releaseTime is how long the end of a nexus waits for the StateStore. After that, the next command that meets the
+// reservation releases it.
 const releaseTime = 3 * time.Second
 
 // lost gives up what the nexus held only as long as it was there.
@@ -185,9 +185,9 @@ func (p *path) lost() {
 	}
 }
 
-// settle gives up what nexuses held that were lost while the Keeper did not
-// answer. It tells whether there was anything.
-func (u *Unit) settle(ctx context.Context) bool {
+// releaseOwed releases the reservations of nexuses that were lost while the StateStore was failing. It reports whether
+// there were any.
+func (u *Unit) releaseOwed(ctx context.Context) bool {
 	u.mu.Lock()
 	owed := slices.Clone(u.owed)
 	u.mu.Unlock()

@@ -37,8 +37,8 @@ const (
 	keeps
 	// explicit: only units whose access states can be set have it.
 	explicit
-	// beside: a gateway that has not the device may do it all the same (Remote.Read).
-	beside
+	// delegable: a gateway that does not own the device may execute the command under a read delegation (Remote.Read).
+	delegable
 )
 
 func (o *operation) code() byte { return o.usage[0] }
@@ -117,7 +117,7 @@ func (t *Task) perform() *fault {
 	if m != nil && m.dev.Size() != m.size.Load() {
 		t.unit.Resized()
 	}
-	if t.path.attended.Load() && !t.path.guest && (o == nil || o.flags&attended == 0) {
+	if t.path.attended.Load() && !t.path.forwarded && (o == nil || o.flags&attended == 0) {
 		if f := t.path.attend(); f != nil {
 			return f
 		}
@@ -137,7 +137,7 @@ func (t *Task) perform() *fault {
 		if f != faultMoved {
 			return f
 		}
-		if t.moved = t.path.guest; t.moved || t.ctx.Err() != nil {
+		if t.moved = t.path.forwarded; t.moved || t.ctx.Err() != nil {
 			return f
 		}
 	}
@@ -150,10 +150,10 @@ func (t *Task) execute(o *operation) *fault {
 		return faultBusy
 	}
 	if o.flags&keeps != 0 || r != nil && t.path.conflicts(o.access) {
-		t.unit.settle(t.ctx) // only this gateway knows which of its nexuses are lost
+		t.unit.releaseOwed(t.ctx) // only this gateway knows which of its nexuses are lost
 	}
 	if r != nil && o.flags&here == 0 {
-		if o.flags&beside != 0 && t.readBeside(*r) {
+		if o.flags&delegable != 0 && t.readDelegated(*r) {
 			return nil
 		}
 		return t.delegate(*r, o)
@@ -175,7 +175,7 @@ func (t *Task) execute(o *operation) *fault {
 
 // reach refuses what a reservation forbids.
 func (t *Task) reach(a access) *fault {
-	if t.path.conflicts(a) && (!t.unit.settle(t.ctx) || t.path.conflicts(a)) {
+	if t.path.conflicts(a) && (!t.unit.releaseOwed(t.ctx) || t.path.conflicts(a)) {
 		return faultConflict
 	}
 	return nil
@@ -218,8 +218,7 @@ func (t *Task) performNowhere(o *operation) *fault {
 	return faultNoSuchUnit
 }
 
-// reply makes b the data for the initiator, as much of it as it allocated room
-// for. b is not changed afterwards.
+// reply sends b to the initiator, truncated to the allocation length. b must not be changed afterwards.
 func (t *Task) reply(b []byte, allocated uint32) *fault {
 	n := min(len(b), int(allocated))
 	t.result.Transfer = uint64(n)

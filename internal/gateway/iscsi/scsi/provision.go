@@ -59,8 +59,8 @@ func (t *Task) writeSame() *fault {
 
 var zeroBlock [4096]byte
 
-// zero makes ranges zeros and gives their room back. Nobody else writes between them
-// meanwhile, as the whole command may have to be done again, by another gateway.
+// zero zeroes and deallocates ranges. No other write runs between the ranges, because another gateway may have to
+// repeat the whole command.
 func (t *Task) zero(ranges ...extent) *fault {
 	ranges = t.joined(ranges)
 	if len(ranges) == 0 {
@@ -86,8 +86,8 @@ func (t *Task) zero(ranges ...extent) *fault {
 	return nil
 }
 
-// joined makes one range of those that touch each other: every copy is told of each, and
-// gives back only the room of what lies in one as a whole.
+// joined merges adjacent ranges. Each range costs a request to every replica, and deallocates only the blocks that it
+// covers completely.
 func (t *Task) joined(ranges []extent) []extent {
 	slices.SortFunc(ranges, func(a, b extent) int { return cmp.Compare(a.lba, b.lba) })
 	out := ranges[:0]

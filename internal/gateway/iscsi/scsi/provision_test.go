@@ -43,7 +43,7 @@ func mapped(t *testing.T, n *Nexus, lba uint64) string {
 }
 
 // SBC-3 §4.7, §5.4, §5.34.
-func TestUnmapGivesRoomBack(t *testing.T) {
+func TestUnmapFreesSpace(t *testing.T) {
 	f := setup(t, Config{Thin: true}, 512)
 	n := f.nexus("a", 1)
 	if got := mapped(t, n, 0); got != "-0+16384" {
@@ -166,7 +166,7 @@ func TestWriteSame(t *testing.T) {
 		t.Error("NDOB did not write zeros")
 	}
 	if got := mapped(t, n, 16); got != "16+24 -40+16344" {
-		t.Errorf("zeros without UNMAP gave room back: %s", got)
+		t.Errorf("zeros without UNMAP freed space: %s", got)
 	}
 	want(t, do(n, cdb16(0x93, 0, testSize/512-4, 0), block...), "good") // to the end
 	if got := do(n, cdb10(0x28, 0, testSize/512-4, 4)).In; !bytes.Equal(got, bytes.Repeat(block, 4)) {

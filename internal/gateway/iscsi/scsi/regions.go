@@ -22,9 +22,8 @@ import (
 type Regions struct {
 	mu   sync.Mutex
 	busy []*region
-	// past are the latest writes that are over, from the first to the one before over,
-	// each at its number modulo the length. What was written earlier, or by others, was
-	// over at the moment before.
+	// past is a ring buffer of the latest completed writes, from number first to the one before over. Earlier writes,
+	// and writes of other gateways, had completed at the timestamp before.
 	past        []past
 	first, over int
 	before      uint64
@@ -73,17 +72,17 @@ const abroadWay = 1 << 63
 
 func wayOf(r *Request) way {
 	type from struct {
-		nexus      NexusID
-		gateway    string
-		life, lost uint64
+		nexus             NexusID
+		gateway           string
+		incarnation, lost uint64
 	}
-	return way(maphash.Comparable(waysSeed, from{r.Nexus, r.Gateway, r.Life, r.Lost}) | abroadWay)
+	return way(maphash.Comparable(waysSeed, from{r.Nexus, r.Gateway, r.Incarnation, r.Lost}) | abroadWay)
 }
 
 // past is a write that is over.
 type past struct {
 	span
-	at uint64 // the last moment before its end
+	at uint64 // the last timestamp before its end
 }
 
 // region is a range that is being written.
@@ -94,12 +93,12 @@ type region struct {
 	freed     chan struct{} // closed at the end; nil unless somebody waits
 }
 
-// moments counts them.
-var moments atomic.Uint64
+// logicalClock is the latest timestamp.
+var logicalClock atomic.Uint64
 
-// Moment returns a new moment of this process. What is over before the call is earlier,
-// what begins after it later, whatever clocks say.
-func Moment() uint64 { return moments.Add(1) }
+// Timestamp returns a new logical timestamp of this process. It is later than all events that have completed before the
+// call, and earlier than all that begin after it.
+func Timestamp() uint64 { return logicalClock.Add(1) }
 
 func (s *span) meets(o *span) bool { return s.off < o.end && o.off < s.end }
 
@@ -112,11 +111,11 @@ func (g *region) apart(o *region) bool {
 func (r *Regions) Renew() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.first, r.before = r.over, moments.Load()
+	r.first, r.before = r.over, logicalClock.Load()
 }
 
-// enter waits until a command may write to its range, which was sent after the moment
-// since. It returns false if ctx ended before.
+// enter waits until a command that was sent after the timestamp since may write to its range. It returns false if ctx
+// ends first.
 func (r *Regions) enter(ctx context.Context, g *region, since uint64) bool {
 	for {
 		r.mu.Lock()
@@ -141,8 +140,7 @@ func (r *Regions) enter(ctx context.Context, g *region, since uint64) bool {
 	}
 }
 
-// writtenSince tells whether others may have written to a range since a moment. mu must
-// be held.
+// writtenSince reports whether other paths may have written to a range since a timestamp. mu must be held.
 func (r *Regions) writtenSince(s *span, since uint64) bool {
 	for n := r.over; n > r.first; n-- {
 		o := &r.past[(n-1)&(len(r.past)-1)]
@@ -186,7 +184,7 @@ func (r *Regions) remember(s *span) {
 		r.before = r.past[r.first&(size-1)].at
 		r.first++
 	}
-	r.past[r.over&(len(r.past)-1)] = past{*s, moments.Load()}
+	r.past[r.over&(len(r.past)-1)] = past{*s, logicalClock.Load()}
 	r.over++
 }
 
@@ -226,7 +224,7 @@ func (t *Task) occupyOf(r *Regions, off, n uint64, alone bool) *fault {
 // confirm asks whether the initiator still waits for the command. If not it had better
 // not be executed, and BUSY says that it was not.
 func (t *Task) confirm() *fault {
-	now := Moment()
+	now := Timestamp()
 	if !t.cmd.Waiter.Waits(t.ctx) {
 		return faultBusy
 	}

@@ -58,11 +58,10 @@ type Request struct {
 	// Lost is how many changes its gateway has sent here that were not answered: one of
 	// them may still come, and this one be its repetition.
 	Lost uint64
-	// Gateway and Life identify the sender. A nexus at a floating address keeps its ID on another gateway.
-	Gateway string
-	Life    uint64
-	// Still tells whether who sent the request is still there; it is asked when
-	// a write has its turn. nil: yes.
+	// Gateway and Incarnation identify the sender. A nexus at a floating address keeps its ID on another gateway.
+	Gateway     string
+	Incarnation uint64
+	// Still reports whether the sender is still connected. It is called just before a write executes. nil means yes.
 	Still func() bool
 }
 
@@ -78,13 +77,13 @@ func (r *Request) Changes() bool {
 	return f == nil && (o.flags&(changes|keeps) != 0)
 }
 
-// Beside tells whether it is a READ, which another gateway may do in the owner's place.
-func (r *Request) Beside() bool {
+// Delegable reports whether the request is a READ, which another gateway may execute under a read delegation.
+func (r *Request) Delegable() bool {
 	if r.Action != Execute {
 		return false
 	}
 	o, f := find(r.Command.CDB)
-	return f == nil && o.flags&beside != 0
+	return f == nil && o.flags&delegable != 0
 }
 
 // Repeatable tells whether a command may as well be executed twice.
@@ -131,7 +130,7 @@ func (u *Unit) SetRemote(ctx context.Context, r Remote) error {
 // load takes in the State that is kept, and returns what to wait for. The token of
 // changing must be held.
 func (u *Unit) load(ctx context.Context) (wait []<-chan struct{}, err error) {
-	b, err := u.keeper.Load(ctx)
+	b, err := u.stateStore.Load(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -205,7 +204,7 @@ var abroad = NewTarget("")
 func (u *Unit) serveCommand(ctx context.Context, r *Request) (*Answer, func(), error) {
 	n := &Nexus{target: abroad, id: r.Nexus, way: wayOf(r)}
 	n.paths.Store(new([]*path))
-	p := &path{nexus: n, unit: u, guest: true}
+	p := &path{nexus: n, unit: u, forwarded: true}
 	u.mu.Lock()
 	u.paths[p] = struct{}{} // so that who preempts the nexus aborts the command
 	u.mu.Unlock()
@@ -234,10 +233,10 @@ func (u *Unit) serveCommand(ctx context.Context, r *Request) (*Answer, func(), e
 	return &Answer{Result: result}, t.Release, nil
 }
 
-// readBeside is read without the owner of the device. If that does not do, for whatever
-// reason, it returns false: the owner has the last word. That this gateway may read is true
-// of the State that is known when the data is there, so the command must have gone by it.
-func (t *Task) readBeside(r Remote) bool {
+// readDelegated serves a READ under a read delegation. On any failure it returns false, and the owner decides. The
+// delegation covers the State that is known when the data has arrived, so the command must have been checked against
+// that State.
+func (t *Task) readDelegated(r Remote) bool {
 	if t.path.conflicts(reads) || t.mediumFor(loaded) != nil {
 		return false
 	}

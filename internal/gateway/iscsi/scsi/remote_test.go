@@ -24,9 +24,9 @@ type pair struct {
 	// far: neither gateway can reach the other.
 	far bool
 	// let: who has not the device may read it, which was done that often.
-	let    bool
-	beside int
-	during func() // called by the next of them
+	let       bool
+	delegated int
+	during    func() // called by the next of them
 }
 
 // to leads from one gateway to the other.
@@ -57,7 +57,7 @@ func (r to) Read(ctx context.Context, _ string, _ *Command, p []byte, off uint64
 	if !r.g.let {
 		return false
 	}
-	r.g.beside++
+	r.g.delegated++
 	if f := r.g.during; f != nil {
 		r.g.during = nil
 		f()
@@ -84,9 +84,9 @@ func (p placed) WriteAt(ctx context.Context, b []byte, off uint64, sync bool) er
 func twoGateways(t *testing.T) *pair {
 	t.Helper()
 	g := &pair{t: t, dev: scsitest.New(testSize, 512)}
-	keeper := new(MemoryKeeper)
+	stateStore := new(MemoryStateStore)
 	for i := range g.units {
-		u, err := NewUnit(t.Context(), Config{Thin: true, Keeper: keeper}, placed{g.dev, g, i})
+		u, err := NewUnit(t.Context(), Config{Thin: true, StateStore: stateStore}, placed{g.dev, g, i})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +159,7 @@ func TestTwoGatewaysAreOneLogicalUnit(t *testing.T) {
 // the reservation, too.
 func TestTheOwnerLearnsOfAStateThatACommandKnows(t *testing.T) {
 	g := twoGateways(t)
-	last, err := NewUnit(t.Context(), Config{Keeper: g.units[0].keeper}, g.dev)
+	last, err := NewUnit(t.Context(), Config{StateStore: g.units[0].stateStore}, g.dev)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,12 +180,12 @@ func TestWhoMayReadsWithoutTheOwner(t *testing.T) {
 	block := make([]byte, 512)
 	block[0] = 9
 	want(t, do(g.n[0], cdb10(0x2a, 0, 5, 1), block...), "good")
-	reads := func(op byte, lba uint32, how string, beside int) {
+	reads := func(op byte, lba uint32, how string, delegated int) {
 		t.Helper()
-		g.beside = 0
+		g.delegated = 0
 		r := want(t, do(g.n[1], cdb10(op, 0, lba, 1)), how)
-		if g.beside != beside || how == "good" && len(r.In) > 0 && r.In[0] != block[0] {
-			t.Errorf("%d reads beside the owner, %d bytes", g.beside, len(r.In))
+		if g.delegated != delegated || how == "good" && len(r.In) > 0 && r.In[0] != block[0] {
+			t.Errorf("%d delegated reads, %d bytes", g.delegated, len(r.In))
 		}
 	}
 	reads(0x28, 5, "good", 0)
@@ -229,7 +229,7 @@ func TestTheOwnerIsAloneWhenTheStateChanges(t *testing.T) {
 		alone = true
 		calls++
 		return func() { alone = false }, nil
-	}, Keeper: keeperFunc(func() {
+	}, StateStore: stateStoreFunc(func() {
 		if !alone {
 			t.Error("the State changes, and others may read")
 		}
@@ -242,12 +242,12 @@ func TestTheOwnerIsAloneWhenTheStateChanges(t *testing.T) {
 	}
 }
 
-// keeperFunc keeps nothing, and is called with every change.
-type keeperFunc func()
+// stateStoreFunc stores nothing, and is called with every change.
+type stateStoreFunc func()
 
-func (k keeperFunc) Load(context.Context) ([]byte, error) { return nil, nil }
+func (k stateStoreFunc) Load(context.Context) ([]byte, error) { return nil, nil }
 
-func (k keeperFunc) Update(_ context.Context, change func([]byte) ([]byte, error)) error {
+func (k stateStoreFunc) Update(_ context.Context, change func([]byte) ([]byte, error)) error {
 	k()
 	_, err := change(nil)
 	return err
@@ -414,7 +414,7 @@ func TestAWriteThatWasOvertakenIsAskedAbout(t *testing.T) {
 			t.Errorf("block %d has %d, not %d", lba, r.In[0], v)
 		}
 	}
-	sent := Moment()
+	sent := Timestamp()
 	want(t, do(b, cdb10(0x2a, 0, 5, 1), block(2)...), "good")
 	gone := &word{}
 	want(t, write(a, 5, 1, sent, gone), "status 08")
@@ -422,9 +422,9 @@ func TestAWriteThatWasOvertakenIsAskedAbout(t *testing.T) {
 	there := &word{yes: true}
 	want(t, write(a, 5, 1, sent, there), "good")
 	holds(5, 1)
-	want(t, write(a, 5, 3, Moment(), gone), "good") // nobody was there since
-	want(t, write(a, 6, 3, sent, gone), "good")     // nobody was there
-	want(t, write(b, 5, 4, Moment(), gone), "good")
+	want(t, write(a, 5, 3, Timestamp(), gone), "good") // nobody was there since
+	want(t, write(a, 6, 3, sent, gone), "good")        // nobody was there
+	want(t, write(b, 5, 4, Timestamp(), gone), "good")
 	if gone.asked != 1 || there.asked != 1 {
 		t.Errorf("asked %d and %d times", gone.asked, there.asked)
 	}
@@ -432,13 +432,13 @@ func TestAWriteThatWasOvertakenIsAskedAbout(t *testing.T) {
 		want(t, do(b, cdb10(0x2a, 0, 7, 1), block(2)...), "good")
 	}
 	want(t, write(a, 9, 3, sent, gone), "status 08") // more was written than is remembered
-	sent = Moment()
+	sent = Timestamp()
 	want(t, write(a, 9, 3, sent, gone), "good")
 	f.unit.medium.Load().regions.Renew() // by another gateway, perhaps
 	want(t, write(a, 9, 3, sent, gone), "status 08")
-	want(t, write(a, 9, 3, Moment(), gone), "good")
+	want(t, write(a, 9, 3, Timestamp(), gone), "good")
 
-	sent = Moment() // the same of reservations
+	sent = Timestamp() // the same of reservations
 	want(t, do(b, "16 00 00 00 00 00"), "good")
 	want(t, do(b, "17 00 00 00 00 00"), "good")
 	want(t, send(a, &Command{LUN: lun1, CDB: unhex("16 00 00 00 00 00"), Since: sent, Waiter: gone}), "status 08")

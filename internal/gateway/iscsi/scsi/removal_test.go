@@ -34,9 +34,9 @@ func TestTheMediumStaysWhileAnybodyWantsIt(t *testing.T) {
 	want(t, do(b, "00 00 00 00 00 00"), "28/00")
 }
 
-func TestANexusThatWentWhileTheKeeperFailedKeepsNoMedium(t *testing.T) {
-	k := new(lossyKeeper)
-	f := setup(t, Config{Removable: true, Keeper: k}, 512)
+func TestANexusThatWentWhileTheStateStoreFailedKeepsNoMedium(t *testing.T) {
+	k := new(lossyStateStore)
+	f := setup(t, Config{Removable: true, StateStore: k}, 512)
 	a, b := f.nexus("a", 1), f.nexus("b", 1)
 	want(t, do(a, prevent), "good")
 	k.err = ashlar.E("keep", ashlar.Unreachable, "", nil)

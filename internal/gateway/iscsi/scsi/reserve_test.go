@@ -124,9 +124,8 @@ func TestAReservationStopsWhatTheStandardsSay(t *testing.T) {
 	}
 }
 
-// TestReservations runs the stories in testdata/reservations. Each line is what
-// a nexus does, and how that ends; nexuses appear with their first line, b@2 is
-// b at target port 2.
+// TestReservations runs the scripts in testdata/reservations. Each line has an action of a nexus and its result. A
+// nexus appears with its first line, and b@2 is b at target port 2.
 //
 //	a register 0 1 [aptpl] [all] [with b]    a reserve 1 WE    a release 1 WE
 //	a ignore 1                               a preempt 1 2 WE  a abort 1 2 WE
@@ -135,7 +134,7 @@ func TestAReservationStopsWhatTheStandardsSay(t *testing.T) {
 //	state: generation, keys and reservation
 func TestReservations(t *testing.T) {
 	datadriven.Walk(t, "testdata/reservations", func(t *testing.T, path string) {
-		s := &story{fixture: setup(t, Config{}, 512), nexuses: map[string]*Nexus{}}
+		s := &script{fixture: setup(t, Config{}, 512), nexuses: map[string]*Nexus{}}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			s.t = t
 			var out strings.Builder
@@ -147,12 +146,12 @@ func TestReservations(t *testing.T) {
 	})
 }
 
-type story struct {
+type script struct {
 	*fixture
 	nexuses map[string]*Nexus
 }
 
-func (s *story) id(name string) NexusID {
+func (s *script) id(name string) NexusID {
 	who, port, at := strings.Cut(name, "@")
 	if !at {
 		port = "1"
@@ -161,7 +160,7 @@ func (s *story) id(name string) NexusID {
 	return initiator(who, uint16(n))
 }
 
-func (s *story) who(name string) *Nexus {
+func (s *script) who(name string) *Nexus {
 	if s.nexuses[name] == nil {
 		who, port, at := strings.Cut(name, "@")
 		if !at {
@@ -173,7 +172,7 @@ func (s *story) who(name string) *Nexus {
 	return s.nexuses[name]
 }
 
-func (s *story) line(w []string) string {
+func (s *script) line(w []string) string {
 	if w[0] == "state" {
 		return s.state()
 	}
@@ -205,7 +204,7 @@ var (
 )
 
 // persistent sends a PERSISTENT RESERVE OUT.
-func (s *story) persistent(n *Nexus, w []string) reply {
+func (s *script) persistent(n *Nexus, w []string) reply {
 	var keys []uint64
 	var typ, flags byte
 	var with []byte
@@ -248,7 +247,7 @@ func (s *story) persistent(n *Nexus, w []string) reply {
 }
 
 // state says what is registered and reserved, as every nexus reads it.
-func (s *story) state() string {
+func (s *script) state() string {
 	n := s.nexus("observer", 1)
 	defer n.Close()
 	full := do(n, "5e 03 00 00 00 00 00 ff ff 00").In
@@ -273,7 +272,7 @@ func (s *story) state() string {
 // One PREEMPT AND ABORT can make more events than a State keeps.
 func TestEveryPreemptedNexusIsAbortedAndNotified(t *testing.T) {
 	f := setup(t, Config{}, 512)
-	s, winner := &story{fixture: f}, f.nexus("winner", 1)
+	s, winner := &script{fixture: f}, f.nexus("winner", 1)
 	var losers []*Nexus
 	for i := range eventsMax + 2 {
 		losers = append(losers, f.nexus(fmt.Sprint("loser", i), 1))

@@ -10,7 +10,7 @@
 //
 //	storage        Target.AddUnit(lun, Unit)
 //	  data         Unit -> Device
-//	  agreement    Unit -> Keeper -> State  reservations, mode pages: for all gateways
+//	  agreement    Unit -> StateStore       reservations, mode pages: for all gateways
 //
 // A command goes through the table in operations.go. Each nexus has a task set of
 // its own at each unit (path.go), so that reads and writes of different initiators
@@ -37,7 +37,7 @@ type Device interface {
 	// WriteAt stores p on every copy; with sync on stable storage, too (FUA).
 	// It does not keep p.
 	WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error
-	// Zero makes a range zeros and gives its room back where it can.
+	// Zero zeroes a range, and deallocates it where it can.
 	Zero(ctx context.Context, off, n uint64) error
 	// ZeroSync zeroes ranges, given as start and end, on stable storage. It leaves the report of
 	// lost writes to the next Sync.
@@ -70,10 +70,10 @@ type Command struct {
 	CDB  []byte
 	// Out is the data-out buffer, as much of it as the initiator sent.
 	Out []byte
-	// InMax is how many bytes of data-in the initiator has room for.
+	// InMax is the size of the initiator's buffer for data-in.
 	InMax uint32
-	// Since is a Moment that was over when the initiator sent the command, and Waiter
-	// who can tell whether it still waits for it (I-9). nil: it surely does.
+	// Since is a Timestamp from before the initiator sent the command. Waiter tells whether the initiator still waits
+	// for it (I-9). A nil Waiter means that it does.
 	Since  uint64
 	Waiter Waiter
 }

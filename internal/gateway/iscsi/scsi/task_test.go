@@ -105,7 +105,7 @@ func TestOrderOfTasks(t *testing.T) {
 }
 
 // Tasks that a transport runs one after the other never wait for each other.
-func TestTasksRunInTurn(t *testing.T) {
+func TestTasksRunInOrder(t *testing.T) {
 	f := setup(t, Config{}, 512)
 	n := f.nexus("a", 1)
 	var all []*Task

@@ -29,7 +29,7 @@ type Config struct {
 	NAA       []byte
 	ReadOnly  bool
 	Removable bool
-	// Thin units give the room of unmapped blocks back.
+	// Thin units deallocate unmapped blocks.
 	Thin bool
 	// Offline units answer, and have no medium to offer.
 	Offline bool
@@ -46,10 +46,10 @@ type Config struct {
 	// and OPTIMAL TRANSFER LENGTH, in blocks (SBC-3 §6.6.4); 0 has a default.
 	OptimalGrain    uint16
 	OptimalTransfer uint32
-	// Pages are mode pages to show in place of, or beside, the usual ones.
+	// Pages are mode pages that replace or add to the usual ones.
 	Pages []ModePage
-	// Keeper keeps the State; nil keeps it in memory.
-	Keeper Keeper
+	// StateStore stores the State. If it is nil, the State is kept in memory.
+	StateStore StateStore
 	// Ports lists the target ports on all gateways, including the ports that are in no port group.
 	// A unit that serves other gateways needs it. If it is nil, the target's port groups have all ports.
 	Ports func() []uint16
@@ -71,12 +71,12 @@ type ModePage struct {
 
 // Unit is a logical unit. It may be in several targets.
 //
-// Locks are taken in this order: Target.mu, Unit.mu, path.mu. None is held while
-// a command runs. The token of changing is held while the Keeper works; who waits
-// for it stops when its command is aborted, so that a Keeper may call Refresh.
+// Locks are taken in this order: Target.mu, Unit.mu, path.mu. None is held while a command runs. The token of changing
+// is held while the StateStore works. An aborted command stops waiting for that token, so a StateStore may call
+// Refresh.
 type Unit struct {
-	config atomic.Pointer[Config]
-	keeper Keeper
+	config     atomic.Pointer[Config]
+	stateStore StateStore
 	// controller: the unit that stands at LUN 0 where no other does.
 	controller bool
 
@@ -93,7 +93,7 @@ type Unit struct {
 
 	mu    sync.Mutex // guards what follows, and the order of States
 	paths map[*path]struct{}
-	owed  []NexusID // gone, and the Keeper could not be told
+	owed  []NexusID // gone, but not yet recorded in the StateStore
 }
 
 // medium is a device in its drive.
@@ -135,12 +135,12 @@ func NewUnit(ctx context.Context, cfg Config, dev Device) (*Unit, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &Unit{keeper: cfg.Keeper, changing: make(chan struct{}, 1), flushing: make(chan struct{}, 1), paths: map[*path]struct{}{}}
+	u := &Unit{stateStore: cfg.StateStore, changing: make(chan struct{}, 1), flushing: make(chan struct{}, 1), paths: map[*path]struct{}{}}
 	u.config.Store(cfg.withDefaults())
-	if u.keeper == nil {
-		u.keeper = new(MemoryKeeper)
+	if u.stateStore == nil {
+		u.stateStore = new(MemoryStateStore)
 	}
-	b, err := u.keeper.Load(ctx)
+	b, err := u.stateStore.Load(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func NewUnit(ctx context.Context, cfg Config, dev Device) (*Unit, error) {
 
 // newController makes the unit at LUN 0 of a target that has no other there.
 func newController() *Unit {
-	u := &Unit{keeper: new(MemoryKeeper), controller: true, changing: make(chan struct{}, 1), paths: map[*path]struct{}{}}
+	u := &Unit{stateStore: new(MemoryStateStore), controller: true, changing: make(chan struct{}, 1), paths: map[*path]struct{}{}}
 	u.config.Store(Config{Product: "Controller"}.withDefaults())
 	u.state.Store(new(State))
 	return u
@@ -184,8 +184,8 @@ func (u *Unit) Config() Config { return *u.cfg() }
 
 func (u *Unit) cfg() *Config { return u.config.Load() }
 
-// SetConfig changes what the unit is, but for its Keeper. With tell every nexus hears
-// that INQUIRY says something else (SPC-4 §6.6.1).
+// SetConfig changes the unit's configuration, except its StateStore. With tell, every nexus is notified that the
+// INQUIRY data has changed (SPC-4 §6.6.1).
 func (u *Unit) SetConfig(cfg Config, tell bool) error {
 	if u.medium.Load() == nil && !cfg.Removable {
 		return ashlar.E("change logical unit", ashlar.Invalid, "medium", errors.New("only a removable logical unit can be without a medium"))
@@ -243,7 +243,7 @@ func (u *Unit) update(ctx context.Context, f func(*State) *fault) (refused *faul
 		return nil, ErrMoved
 	}
 	var next *State
-	err = u.keeper.Update(ctx, func(old []byte) ([]byte, error) {
+	err = u.stateStore.Update(ctx, func(old []byte) ([]byte, error) {
 		next, refused = nil, nil
 		if err := ctx.Err(); err != nil { // it waited, and was aborted
 			return nil, err
@@ -264,7 +264,7 @@ func (u *Unit) update(ctx context.Context, f func(*State) *fault) (refused *faul
 	})
 	var wait []<-chan struct{}
 	if err == nil && next != nil {
-		// I-9: if ctx has ended, the keeper may not have waited for the commands that the change aborts.
+		// I-9: if ctx has ended, the store may not have waited for the commands that the change aborts.
 		wait, err = u.adopt(next), ctx.Err()
 	}
 	<-u.changing

@@ -65,13 +65,13 @@ func isWildcard(portal string) bool {
 func isIPv4(ip netip.Addr) bool { return ip.Unmap().Is4() }
 
 // announce tells the cluster where the gateway is.
-func (g *Gateway) announce(ctx context.Context, f *fleet) error {
-	f.mu.Lock()
-	leaving := f.leaving
-	f.mu.Unlock()
+func (g *Gateway) announce(ctx context.Context, view *clusterView) error {
+	view.mu.Lock()
+	leaving := view.leaving
+	view.mu.Unlock()
 	g.resolveNode(ctx)
 	return admin.ChangeGateway(ctx, g.conf.Cluster, g.conf.Name, func(o *admin.Gateway) {
-		o.Name, o.Addr, o.Portals, o.Port, o.Away = g.conf.Name, g.conf.Addr, g.listening(), f.port, leaving
+		o.Name, o.Addr, o.Portals, o.Port, o.Away = g.conf.Name, g.conf.Addr, g.listening(), view.port, leaving
 		o.NodePortals = g.nodePortals()
 	})
 }

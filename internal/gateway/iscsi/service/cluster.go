@@ -49,7 +49,7 @@ func (s session) Share(ctx context.Context, name string) (func(), error) {
 	return func() { unlock(l) }, nil
 }
 
-func (s session) Life() uint64 { return uint64(s.Session()) }
+func (s session) Incarnation() uint64 { return uint64(s.Session()) }
 
 func (s session) Own(ctx context.Context, name string) (<-chan struct{}, func(), error) {
 	l, err := s.Lock(ctx, state.GatewayLocks+name, client.EX)
@@ -59,7 +59,7 @@ func (s session) Own(ctx context.Context, name string) (<-chan struct{}, func(),
 	return l.Lost(), func() { unlock(l) }, nil
 }
 
-// powerLock is held by a gateway that looks who else lives.
+// powerLock is held by a gateway while it checks whether other gateways are running.
 const powerLock = "gateways"
 
 func (s session) Others(ctx context.Context, name string) (others []string, release func(), err error) {
@@ -86,8 +86,8 @@ func unlock(l *client.Lock) {
 	_ = l.Unlock(ctx) // it goes on otherwise
 }
 
-func (s session) PutIn(ctx context.Context, life uint64, docs ...ashlar.Document) error {
-	return s.PutDocumentsIn(ctx, ashlar.SessionID(life), docs...)
+func (s session) PutIn(ctx context.Context, incarnation uint64, docs ...ashlar.Document) error {
+	return s.PutDocumentsIn(ctx, ashlar.SessionID(incarnation), docs...)
 }
 
 func (s session) Describe(ctx context.Context, source string) (About, error) {
@@ -118,7 +118,7 @@ func (s session) Open(ctx context.Context, source, uuid string, readOnly bool) (
 	return snapshot{i, l}, nil
 }
 
-func (s session) OpenBeside(ctx context.Context, source, uuid string) (Image, error) {
+func (s session) OpenDelegated(ctx context.Context, source, uuid string) (Image, error) {
 	i, err := s.OpenImage(ctx, source, client.OpenImage{ReadOnly: true, UUID: uuid})
 	if err != nil {
 		return nil, err

@@ -37,7 +37,7 @@ func (d directory) Discover(_ context.Context, who *iscsi.Initiator) ([]iscsi.Li
 	if err != nil {
 		return nil, err
 	}
-	portals := d.g.portalsFor(s.fleet, who.To)
+	portals := d.g.portalsFor(s.view, who.To)
 	var out []iscsi.Listed
 	for _, t := range all.List {
 		if t.ACL.Allows(who.Name, who.From.Addr()) {
@@ -49,11 +49,11 @@ func (d directory) Discover(_ context.Context, who *iscsi.Initiator) ([]iscsi.Li
 
 // portalsFor lists the portals for an initiator that came by one: that first, then
 // the others of this gateway, then those of other gateways.
-func (g *Gateway) portalsFor(f *fleet, to netip.AddrPort) (out []iscsi.Portal) {
+func (g *Gateway) portalsFor(view *clusterView, to netip.AddrPort) (out []iscsi.Portal) {
 	came := netip.AddrPortFrom(to.Addr().Unmap(), to.Port()).String()
 	addrs := []string{came}
 	// It may have come by an address that only some reach. A floating one is what it is to come back by.
-	if len(g.conf.Announce) > 0 && f.tag(to.Addr(), 0) == 0 {
+	if len(g.conf.Announce) > 0 && view.tag(to.Addr(), 0) == 0 {
 		addrs = nil
 	}
 	for _, a := range g.listening() {
@@ -63,12 +63,12 @@ func (g *Gateway) portalsFor(f *fleet, to netip.AddrPort) (out []iscsi.Portal) {
 	}
 	portal := func(a string, port uint16) iscsi.Portal {
 		at, _ := netip.ParseAddrPort(a) // a name has no tag of its own
-		return iscsi.Portal{Addr: a, Group: f.tag(at.Addr(), port)}
+		return iscsi.Portal{Addr: a, Group: view.tag(at.Addr(), port)}
 	}
 	for _, a := range addrs {
-		out = append(out, portal(a, f.port))
+		out = append(out, portal(a, view.port))
 	}
-	for _, o := range f.others() {
+	for _, o := range view.others() {
 		for _, a := range g.reachablePortals(&o, to.Addr()) {
 			// All that have had a floating one listen there.
 			if p := portal(a, o.Port); !slices.Contains(addrs, a) && !slices.Contains(out, p) {
@@ -129,7 +129,7 @@ func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator
 	if !t.ACL.Allows(who.Name, who.From.Addr()) {
 		return nil, noTarget(name) // whoever may not use it is not told that it is there
 	}
-	group := s.fleet.tag(who.To.Addr(), s.fleet.port)
+	group := s.view.tag(who.To.Addr(), s.view.port)
 	if r := t.Redirect; r != nil && !sameHost(r.Addr, who.From) {
 		return &iscsi.Access{Group: group, Redirect: &iscsi.Redirect{Addr: r.Addr, Permanent: r.Permanent}}, nil
 	}
@@ -145,15 +145,15 @@ func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator
 			return &iscsi.Access{Group: group, Redirect: &iscsi.Redirect{Addr: addr}}, nil
 		}
 	}
-	if s.fleet.closed() {
+	if s.view.closed() {
 		return nil, ashlar.E("login", ashlar.NotReady, t.Name, errDrained)
 	}
 	a := &iscsi.Access{
 		Group: group, Offers: t.Settings, SessionsMax: int(t.SessionsMax),
-		Admit:   func(lun [8]byte, n int) time.Duration { return x.admit(s.fleet.port, who.Name, lun, n) },
+		Admit:   func(lun [8]byte, n int) time.Duration { return x.admit(s.view.port, who.Name, lun, n) },
 		Backlog: func(lun [8]byte) time.Duration { return x.backlog(who.Name, lun) },
 		Open: func(ctx context.Context, id scsi.NexusID) (*scsi.Nexus, error) {
-			done, err := s.room(ctx, t, id)
+			done, err := s.reserveSession(ctx, t, id)
 			if err != nil {
 				return nil, err
 			}

@@ -2,36 +2,35 @@
 // configuration that package client keeps in the masters become targets of
 // package scsi over images, and package iscsi carry their commands.
 //
-// All gateways serve all targets. Of each image one gateway is the owner; it alone
-// writes to it and changes the state of its logical units. The others keep what belongs to
-// the nexuses they have, read while the owner lets them, and send it all other commands:
+// All gateways serve all targets. Each image has one owner, which alone writes to it and changes the
+// state of its logical units. The other gateways keep the state of their own nexuses, read under a
+// delegation from the owner, and forward all other commands:
 //
 //	initiator --> iscsi --> scsi ------------------> image --> object     owner
 //	initiator --> iscsi --> scsi --> route --+---------------> object     READ
 //	                                         | wire.Forward
-//	              guests <-------------------+                            owner
+//	             senders <-------------------+                            owner
 //	                 +----> scsi.Unit.Serve ------> image --> object
 //
-//	fleet     who answers, who has what; passes
-//	image     takes and gives an image as the fleet's state asks for
-//	route     sends commands to the owner
-//	readers   who may read an image beside its owner
-//	guests    executes the commands of others
-//	logins    decides by all gateways who is let in, and where
-//	published serves published images, each in one session and without the fleet
+//	clusterView  the gateways that respond, their tokens, and the owners of the images
+//	image        acquires and releases an image as the cluster view requires
+//	route        forwards commands to the owner
+//	readers      the read delegations that the owner has granted
+//	senders      executes forwarded commands
+//	logins       admits and redirects logins, after asking all gateways
+//	published    serves published images, each in one session and without the cluster view
 //
-// What a target has to remember, reservations and all, is a document of the masters,
-// as is what it is: the next owner of an image goes on where the last one ended.
+// The configuration of a target and its state, including reservations, are configuration records at the masters. The
+// next owner of an image therefore continues where the previous owner stopped.
 //
 // # No late write (I-9)
 //
-// A command that an initiator has given up must not be executed after it was sent again
-// by another path. What was read by a gateway whose lease has run out is not acted
-// upon: it closes every connection and begins a new life (I-6). What it had sent to an
-// owner carries a pass, which the owner gave and judges by its own clock; commands of a
-// former life, of a connection that has ended or with a pass older than passMax are
-// refused. Writes that overlap and came by different ways go one after the other, and of
-// one before which others came, after it was sent, its initiator is asked: see waits.go and
+// A command that an initiator has abandoned must not be executed after the initiator has sent it again on another path.
+// A gateway whose lease has expired executes nothing that it has received. It closes every connection and begins a new
+// incarnation (I-6). A forwarded command carries a token, which the owner has issued and checks against its own clock.
+// The owner refuses a command from an earlier incarnation, from a closed connection, or with a token older than
+// tokenMax. Overlapping writes from different paths run one after the other. If other writes have overtaken a write,
+// the owner asks whether its initiator still waits for it: see waits.go and
 // docs/internals/decisions/0012-initiators-are-asked-about-overtaken-writes.md.
 //
 // # Lock order
@@ -39,10 +38,10 @@
 //	serving.mu
 //	    image.mu
 //	        scsi.Target, scsi.Unit
-//	        fleet.mu
+//	        clusterView.mu
 //	readers.mu
 //	states.mu
-//	guests.mu
+//	senders.mu
 //	limiter.mu
 //	published.mu
 //
@@ -70,18 +69,18 @@ type Cluster interface {
 	Cluster() ashlar.ClusterID
 	// LeaseValid tells whether anything may be answered (I-6).
 	LeaseValid() bool
-	// Life numbers the session with the masters: a later one has a higher number. It
-	// is 0 while there is none.
-	Life() uint64
-	// Own waits until no former life of the gateway is left. lost is closed when this
-	// one may soon be over; release ends it.
+	// Incarnation numbers the session with the masters. A later session has a higher number. It is 0 while there is no
+	// session.
+	Incarnation() uint64
+	// Own waits until all earlier incarnations of the gateway have ended. expired is closed when the session of this
+	// incarnation may be about to expire. release ends the incarnation.
 	Own(ctx context.Context, name string) (lost <-chan struct{}, release func(), err error)
-	// Others returns the names of the other gateways that live, or did until a moment
-	// ago. Nobody else is told before release is called.
+	// Others returns the names of the other gateways that are running, or were until recently. Other callers wait until
+	// release is called.
 	Others(ctx context.Context, name string) (others []string, release func(), err error)
-	// PutIn is PutDocuments in one life only: it fails with ashlar.NoSession when
-	// that is over, and nothing is written.
-	PutIn(ctx context.Context, life uint64, docs ...ashlar.Document) error
+	// PutIn is like PutDocuments, but only within one incarnation. After that has ended, PutIn writes nothing and fails
+	// with ashlar.NoSession.
+	PutIn(ctx context.Context, incarnation uint64, docs ...ashlar.Document) error
 	// Describe tells what is behind a logical unit, whatever it is called. It fails
 	// with ashlar.NotExist.
 	Describe(ctx context.Context, source string) (About, error)
@@ -90,9 +89,9 @@ type Cluster interface {
 	// fails with ashlar.NotExist, and with ashlar.Busy if something else than what was
 	// described with that UUID has the name by now.
 	Open(ctx context.Context, source, uuid string, readOnly bool) (Image, error)
-	// OpenBeside opens what another gateway has opened, to read what that one writes as
-	// soon as it is written. It fails as Open does, and does not wait.
-	OpenBeside(ctx context.Context, source, uuid string) (Image, error)
+	// OpenDelegated opens an image that another gateway owns, for reads that see the owner's writes immediately. It
+	// fails as Open does, and does not wait.
+	OpenDelegated(ctx context.Context, source, uuid string) (Image, error)
 	// Share acquires a named lock in shared mode.
 	Share(ctx context.Context, name string) (release func(), err error)
 	// WatchDocumentNames is like WatchDocuments, but also reports which documents have changed.
@@ -113,8 +112,7 @@ type About struct {
 // Image is what is behind a logical unit.
 type Image interface {
 	scsi.Device
-	// Object numbers the data: images that are open and say the same have the same. 0:
-	// nobody may read it beside its owner.
+	// Object identifies the data. Open images with the same number have the same data. 0 forbids delegated reads.
 	Object() uint64
 	// Throttle counts a command of n bytes against the limits of the image, and returns its delay.
 	Throttle(n int) time.Duration
@@ -150,5 +148,5 @@ type Config struct {
 	Clock  clock.Clock
 	Listen func(ctx context.Context, addr string) (net.Listener, error)
 
-	settled, hold, back time.Duration // instead of settledAfter, holdMax and returnAfter, for tests
+	stable, hold, back time.Duration // replace stableAfter, holdMax and returnAfter in tests
 }

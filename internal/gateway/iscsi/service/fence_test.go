@@ -20,11 +20,11 @@ func TestARemovedInitiatorsForwardedWritesAreFenced(t *testing.T) {
 	g, m, addr := w.start(t, "n1")
 	do(t, login(t, addr, iscsitest.Options{Target: disk1}), 1, 0, nil, 0, 0, 0, 0, 0, 0)
 	s := g.now.Load()
-	var pass wire.GatewayPass
-	wantError(t, "greet", m.Ask(ctx, g.conf.Addr, &wire.GreetGateway{From: "dead", Life: 5, Port: 9}, &pass), nil)
+	var token wire.GatewayPass
+	wantError(t, "greet", m.Ask(ctx, g.conf.Addr, &wire.GreetGateway{From: "dead", Life: 5, Port: 9}, &token), nil)
 	forward := func() wire.ForwardOutcome {
 		f := &wire.Forward{
-			From: "dead", Life: 5, To: pass.Life, Pass: pass.Pass, Since: pass.Moment, ID: forwards.Add(1), Action: uint8(scsi.Execute), Target: disk1,
+			From: "dead", Life: 5, To: token.Life, Pass: token.Pass, Since: token.Moment, ID: forwards.Add(1), Action: uint8(scsi.Execute), Target: disk1,
 			Initiator: hostA, Port: 9, Revision: scsi.AnyRevision, CDB: writeFirstBlock, Data: make([]byte, 512),
 		}
 		for id := range s.guide.Load().units {
@@ -42,9 +42,9 @@ func TestARemovedInitiatorsForwardedWritesAreFenced(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- m.admin().AwaitTargets(ctx, all) }()
 	poll(t, "the fence waits", func() bool {
-		s.guests.mu.Lock()
-		defer s.guests.mu.Unlock()
-		return s.guests.drained != 0 || len(done) > 0
+		s.senders.mu.Lock()
+		defer s.senders.mu.Unlock()
+		return s.senders.drained != 0 || len(done) > 0
 	})
 	if len(done) == 0 && forward() != wire.ForwardLate {
 		t.Error("the delayed write was accepted")

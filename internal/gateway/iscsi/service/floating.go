@@ -22,7 +22,7 @@ func (s *serving) endedFloating(ctx context.Context, peers []admin.Gateway, unit
 		state := u.State()
 		holders = append(append(holders, state.Reserved), state.Prevented...)
 	}
-	floating := s.fleet.floatingPorts()
+	floating := s.view.floatingPorts()
 	holders = slices.DeleteFunc(holders, func(id scsi.NexusID) bool { return !slices.Contains(floating, id.Port) })
 	if len(holders) == 0 {
 		return nil
@@ -48,5 +48,5 @@ func (s *serving) mayBeNexus(o *report.TargetSession, id scsi.NexusID) bool {
 		return true
 	}
 	to, err := netip.ParseAddrPort(o.Connections[0].To)
-	return err != nil || s.fleet.tag(to.Addr(), 0) == id.Port
+	return err != nil || s.view.tag(to.Addr(), 0) == id.Port
 }

@@ -43,10 +43,10 @@ func TestDiscoveryShowsAFloatingAddressOnce(t *testing.T) {
 	t.Parallel()
 	const came, another = "192.0.2.100:3260", "192.0.2.101:3260"
 	g := &Gateway{conf: Config{Name: "n1", Announce: []string{"192.0.2.1:3260"}}, portals: new(portals)}
-	f := &fleet{conf: &g.conf, port: 1, tags: map[netip.Addr]uint16{
+	view := &clusterView{conf: &g.conf, port: 1, tags: map[netip.Addr]uint16{
 		netip.MustParseAddrPort(came).Addr(): 32768, netip.MustParseAddrPort(another).Addr(): 32769,
 	}, all: map[string]admin.Gateway{"n2": {Port: 2, Portals: []string{another}}, "n3": {Port: 3, Portals: []string{another}}}}
-	got := fmt.Sprint(g.portalsFor(f, netip.MustParseAddrPort(came)))
+	got := fmt.Sprint(g.portalsFor(view, netip.MustParseAddrPort(came)))
 	if want := "[" + came + ",32768 192.0.2.1:3260,1 " + another + ",32769]"; got != want {
 		t.Errorf("the portals are %s, want %s", got, want)
 	}
@@ -83,7 +83,7 @@ func TestRegistrationsKnowAllPortsThroughEveryGateway(t *testing.T) {
 		members, conns := w.two(t)
 		w.moveImage(t, 0)
 		u := members[0].onlyUnit()
-		poll(t, "the owner knows both gateways", func() bool { return len(u.image.s.fleet.groups()) == 2 })
+		poll(t, "the owner knows both gateways", func() bool { return len(u.image.s.view.groups()) == 2 })
 		for i, c := range conns {
 			mustDo(t, c, []byte{15: 1, 20: 0x04, 23: 0}, 0x5f, 0, 0, 0, 0, 0, 0, 0, 24, 0) // REGISTER with ALL_TG_PT
 			var got []uint16
@@ -114,7 +114,7 @@ func TestRegistrationsKnowAllPortsThroughEveryGateway(t *testing.T) {
 // reservedAtSecond starts two gateways. A session on the second holds RESERVE and PREVENT through a floating address.
 func reservedAtSecond(t *testing.T) (w *world, members [2]*member) {
 	w = floatingWorld(t)
-	w.settled = time.Millisecond
+	w.stable = time.Millisecond
 	w.image("default/a", 1<<20)
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a", Removable: true}))
 	var c *iscsitest.Conn

@@ -76,10 +76,10 @@ func (u *use) look(now time.Time) uint16 {
 // belongs.
 func (i *image) follow(ctx context.Context) {
 	port := i.used.look(time.Now())
-	if port == 0 || i.own.Load() == nil || port == i.s.fleet.port {
+	if port == 0 || i.own.Load() == nil || port == i.s.view.port {
 		return
 	}
-	for _, g := range i.s.fleet.others() {
+	for _, g := range i.s.view.others() {
 		if g.Port != port {
 			continue
 		}
@@ -100,8 +100,8 @@ func (i *image) follow(ctx context.Context) {
 // with SET TARGET PORT GROUPS. One that has just come to another stays there:
 // initiators on two paths do not make it go back and forth.
 func (i *image) activate(ctx context.Context, group uint16) error {
-	f := i.s.fleet
-	name := f.named(group)
+	view := i.s.view
+	name := view.named(group)
 	if name == "" {
 		return ashlar.E("move image", ashlar.NotExist, "port group", nil)
 	}
@@ -112,7 +112,7 @@ func (i *image) activate(ctx context.Context, group uint16) error {
 		case o.Wanted == name:
 		case o.Wanted != "" && !o.Followed:
 			refused = ashlar.E("move image", ashlar.Permission, i.name(), errors.New("an administrator has assigned the image to another gateway"))
-		case o.Wanted != "" && lately(o.Since, settledAfter):
+		case o.Wanted != "" && lately(o.Since, stableAfter):
 			// Not Busy: Linux holds all I/O while it repeats the command. Meanwhile multipathd switches to
 			// the other group, and the image goes back and forth for ever. After a failure Linux continues.
 			refused = ashlar.E("move image", ashlar.Permission, i.name(), errors.New("the image moved a moment ago; try again in a few seconds"))
@@ -128,9 +128,9 @@ func (i *image) activate(ctx context.Context, group uint16) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, activateMax)
 	defer cancel()
-	for f.activePort(i.uuid) != group {
-		next := f.next()
-		if f.activePort(i.uuid) == group {
+	for view.activePort(i.uuid) != group {
+		next := view.next()
+		if view.activePort(i.uuid) == group {
 			break
 		}
 		select {

@@ -17,11 +17,9 @@ import (
 )
 
 const (
-	// holdMax is how long commands wait for an image that nobody has who can be
-	// reached: longer than it takes until an owner that is lost is fenced and another has
-	// the image, shorter than any initiator waits for a command. What comes after that is
-	// answered at once, until the image can be reached again: its owner lives, and other
-	// paths lead there.
+	// holdMax is how long commands wait for an image without a reachable owner. It exceeds the time to fence a failed
+	// owner and assign a new one, and is shorter than any initiator's command timeout. Later commands fail immediately
+	// until the image is reachable again, because its owner is then running and other paths lead to it.
 	holdMax = 8 * time.Second
 	// lookAgain is how often it is looked whether the image has come here.
 	lookAgain = 20 * time.Millisecond
@@ -33,10 +31,10 @@ const (
 // route leads a unit's commands to the gateway that has the image: it implements
 // scsi.Remote.
 type route struct {
-	i       *image
-	unit    uint64
-	block   uint32 // the unit's
-	allowed atomic.Pointer[allowance]
+	i          *image
+	unit       uint64
+	block      uint32 // the unit's
+	delegation atomic.Pointer[readDelegation]
 }
 
 // forwards numbers the commands that this process has sent to others.
@@ -53,40 +51,40 @@ func (r *route) Do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 
 // do sends a request until it is answered, or known not to be.
 func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
-	f := r.i.s.fleet
+	view := r.i.s.view
 	m := r.message(q)
 	since := ^uint64(0)
 	if c := q.Command; c != nil {
 		if c.Waiter != nil {
 			since = c.Since
 		}
-		defer f.sent.add(m.ID, c.Waiter)()
+		defer view.sent.add(m.ID, c.Waiter)()
 	}
 	for end := time.Now().Add(holdMax); ; {
-		next := f.next()
+		next := view.next()
 		if r.i.own.Load() != nil {
 			clock.Sleep(ctx, clock.Real, time.Millisecond) // the unit is just being told
 			return nil, scsi.ErrMoved
 		}
-		// The pass was there before it is known that this life goes on. So a command
-		// that has slept between is refused here, or by its pass (I-9).
-		w, ok := f.way(r.i.uuid, since)
+		// Get the token before checking that this incarnation is valid. A command that stalls in between is then
+		// refused here, or because of its token (I-9).
+		w, ok := view.way(r.i.uuid, since)
 		if r.i.reach(ok); !r.Reaches() {
 			return nil, ashlar.E("forward", ashlar.Unreachable, r.i.name(), errors.New("cannot forward the SCSI command, because no reachable gateway owns the image"))
 		}
-		if ok && f.valid() {
+		if ok && view.valid() {
 			var a wire.Forwarded
-			until, stops := r.i.s.conf.Clock.Now().Add(besideMax), r.i.s.stops.Load()
-			m.To, m.Pass, m.Since, m.Lost = w.life, w.pass, w.since, f.sent.lost.Load()
-			err := f.send(ctx, &w, m, &a)
+			until, stops := r.i.s.conf.Clock.Now().Add(delegationTerm), r.i.s.stops.Load()
+			m.To, m.Pass, m.Since, m.Lost = w.incarnation, w.token, w.since, view.sent.unanswered.Load()
+			err := view.send(ctx, &w, m, &a)
 			if err != nil && !notSent(err) && q.Changes() {
-				f.sent.lost.Add(1) // it may be executed yet
+				view.sent.unanswered.Add(1) // it may be executed yet
 			}
 			switch {
 			case err == nil && (a.Outcome == wire.ForwardDone || a.Outcome == wire.ForwardStale):
-				f.heard(&w, a.Moment)
+				view.heard(&w, a.Moment)
 				if a.Object != 0 {
-					r.allow(until, stops, a.Object)
+					r.acceptDelegation(until, stops, a.Object)
 				}
 				return r.answer(&a), nil
 			case err == nil && a.Outcome == wire.ForwardWait:
@@ -97,11 +95,11 @@ func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 					continue
 				}
 			case err == nil && a.Outcome == wire.ForwardLate:
-				f.greet(ctx, w.name)
+				view.greet(ctx, w.name)
 			case err != nil && ctx.Err() != nil:
 				return nil, err
 			case err != nil:
-				f.doubt(w.name)
+				view.doubt(w.name)
 				if !notSent(err) && q.Changes() {
 					return nil, ashlar.E("forward", ashlar.OutcomeUnknown, w.name, err)
 				}
@@ -140,16 +138,16 @@ func (r *route) awaitLimits(ctx context.Context, m *wire.Forward, left time.Dura
 
 // askBacklog asks the owner how long a new command like m would wait.
 func (r *route) askBacklog(ctx context.Context, m *wire.Forward) (time.Duration, bool) {
-	f := r.i.s.fleet
-	w, ok := f.way(r.i.uuid, 0)
+	view := r.i.s.view
+	w, ok := view.way(r.i.uuid, 0)
 	if !ok {
 		return 0, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, iscsi.RecheckInterval)
 	defer cancel()
 	var a wire.Forwarded
-	if err := f.conf.Cluster.Ask(ctx, w.addr, &wire.Forward{
-		From: m.From, Life: m.Life, To: w.life, Pass: w.pass, ID: forwards.Add(1),
+	if err := view.conf.Cluster.Ask(ctx, w.addr, &wire.Forward{
+		From: m.From, Life: m.Life, To: w.incarnation, Pass: w.token, ID: forwards.Add(1),
 		Unit: m.Unit, Action: uint8(scsi.Backlog), Target: m.Target, Initiator: m.Initiator, LUN: m.LUN,
 	}, &a); err != nil {
 		return 0, false
@@ -158,16 +156,16 @@ func (r *route) askBacklog(ctx context.Context, m *wire.Forward) (time.Duration,
 }
 
 func (r *route) Reaches() bool {
-	since := r.i.lost.Load()
+	since := r.i.unreachableSince.Load()
 	return since == 0 || r.i.own.Load() != nil || r.i.s.conf.Clock.Now().Sub(clock.Time(since)) < cmp.Or(r.i.s.conf.hold, holdMax)
 }
 
 // reach notes whether somebody can be reached who has the image.
 func (i *image) reach(yes bool) {
 	if yes {
-		i.lost.Store(0)
+		i.unreachableSince.Store(0)
 	} else {
-		i.lost.CompareAndSwap(0, int64(i.s.conf.Clock.Now()))
+		i.unreachableSince.CompareAndSwap(0, int64(i.s.conf.Clock.Now()))
 	}
 }
 
@@ -176,21 +174,21 @@ func notSent(err error) bool {
 	return errors.Is(err, rpc.ErrNotSent) || ashlar.KindOf(err) == ashlar.NotReady
 }
 
-// send sends a command to a gateway and waits until it has ended there, also when
-// ctx ends first. It does not wait for a gateway that has lost the image.
-func (f *fleet) send(ctx context.Context, w *way, m *wire.Forward, a *wire.Forwarded) error {
+// send sends a command to a gateway and waits until it has ended there, even if ctx ends first. It does not wait for a
+// gateway whose ownership has ended.
+func (v *clusterView) send(ctx context.Context, w *way, m *wire.Forward, a *wire.Forwarded) error {
 	stop := context.AfterFunc(ctx, func() {
-		wctx, cancel := context.WithTimeout(w.era, withdrawMax)
+		wctx, cancel := context.WithTimeout(w.ownership, withdrawMax)
 		defer cancel()
-		_ = f.conf.Cluster.Ask(wctx, w.addr, &wire.Withdraw{From: m.From, Life: m.Life, ID: m.ID}, &wire.Empty{}) // it ends by itself, too
+		_ = v.conf.Cluster.Ask(wctx, w.addr, &wire.Withdraw{From: m.From, Life: m.Life, ID: m.ID}, &wire.Empty{}) // it ends by itself, too
 	})
 	defer stop()
-	return f.conf.Cluster.Ask(w.era, w.addr, m, a)
+	return v.conf.Cluster.Ask(w.ownership, w.addr, m, a)
 }
 
 func (r *route) message(q *scsi.Request) *wire.Forward {
 	m := &wire.Forward{
-		From: r.i.s.conf.Name, Life: r.i.s.fleet.life, ID: forwards.Add(1), Unit: r.unit, Action: uint8(q.Action), Target: q.Target, Beside: r.i.read.Swap(0),
+		From: r.i.s.conf.Name, Life: r.i.s.view.incarnation, ID: forwards.Add(1), Unit: r.unit, Action: uint8(q.Action), Target: q.Target, Beside: r.i.read.Swap(0),
 		Initiator: q.Nexus.Initiator, Port: q.Nexus.Port, Revision: q.Revision, Code: q.Code,
 	}
 	if c := q.Command; c != nil {
@@ -248,12 +246,12 @@ func (r *route) doInPieces(ctx context.Context, q *scsi.Request) (a *scsi.Answer
 		}
 	}
 	a = &scsi.Answer{Result: scsi.Result{Transfer: blocks * uint64(r.block)}}
-	out, room, known, begun := c.Out, c.InMax, q.Revision, false
-	for step := uint64(ashlar.IOMax) / uint64(r.block); blocks > 0 && (len(out) > 0 || room > 0); {
+	out, inLeft, known, begun := c.Out, c.InMax, q.Revision, false
+	for step := uint64(ashlar.IOMax) / uint64(r.block); blocks > 0 && (len(out) > 0 || inLeft > 0); {
 		n := min(step, blocks)
 		size := uint32(n) * r.block
 		p := scsi.Command{
-			LUN: c.LUN, Tag: c.Tag, CDB: make([]byte, 16), Out: out[:min(len(out), int(size))], InMax: min(room, size),
+			LUN: c.LUN, Tag: c.Tag, CDB: make([]byte, 16), Out: out[:min(len(out), int(size))], InMax: min(inLeft, size),
 			Since: c.Since, Waiter: c.Waiter,
 		}
 		p.CDB[0], p.CDB[1] = op, c.CDB[1]
@@ -281,7 +279,7 @@ func (r *route) doInPieces(ctx context.Context, q *scsi.Request) (a *scsi.Answer
 			a.State = b.State
 		}
 		a.In = append(a.In, b.In...)
-		out, room = out[len(p.Out):], room-p.InMax
+		out, inLeft = out[len(p.Out):], inLeft-p.InMax
 		lba, blocks = lba+n, blocks-n
 		begun = q.Changes()
 	}

@@ -19,10 +19,9 @@ const (
 	// againAfter is the pause after something failed that is tried again: the
 	// cluster does not answer, an image is not there, an address is taken.
 	againAfter = time.Second
-	// pingEvery is how long an initiator is silent before it is asked for a sign of
-	// life. With what the kernel allows for an acknowledgement a connection that was
-	// cut is closed, and what came by it ended, within 4.5 s: before most initiators
-	// send it again by another path, where it would have to wait for the first.
+	// pingEvery is how long an initiator may be idle before it gets a keep-alive ping. Together with the kernel's
+	// timeout for an acknowledgement, a broken connection and its commands end within 4.5 s. That is before most
+	// initiators resend a command on another path, where it would have to wait for the original.
 	pingEvery = time.Second
 	// handOverMax is how long a gateway that is stopped waits for others to have its
 	// images, and logoutMax for initiators to log out.
@@ -40,7 +39,7 @@ type Gateway struct {
 	// powered: it was found out whether this process is the first gateway.
 	powered bool
 
-	// now is what is served; nil between two lives.
+	// now is the state of the current incarnation. It is nil between two incarnations.
 	now atomic.Pointer[serving]
 	// nodeIP is the IP address in conf.Addr. It is nil unless a portal listens on all addresses.
 	nodeIP atomic.Pointer[netip.Addr]
@@ -78,20 +77,19 @@ func (g *Gateway) Stop(ctx context.Context) error {
 	}
 }
 
-// run goes through the lives of a gateway: each begins with a server that knows
-// of no connection.
+// run runs one incarnation after the other. Each starts with a new server without connections.
 func (g *Gateway) run(ctx context.Context) {
 	defer close(g.ended)
 	for ctx.Err() == nil {
-		if err := g.live(ctx); err != nil && ctx.Err() == nil {
+		if err := g.runIncarnation(ctx); err != nil && ctx.Err() == nil {
 			g.conf.Logger.Warn("the iSCSI service failed and is restarting", "err", err)
 			clock.Sleep(ctx, clock.Real, againAfter)
 		}
 	}
 }
 
-// live is one life: until the lease is over.
-func (g *Gateway) live(ctx context.Context) error {
+// runIncarnation serves until the lease from the masters expires.
+func (g *Gateway) runIncarnation(ctx context.Context) error {
 	next, err := g.powerOn(ctx)
 	if err != nil {
 		return err
@@ -115,12 +113,12 @@ func (g *Gateway) live(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f := newFleet(&g.conf, g.conf.Cluster.Life(), port)
+	view := newClusterView(&g.conf, g.conf.Cluster.Incarnation(), port)
 	server := iscsi.NewServer(directory{g}, iscsi.Options{
-		Log: g.conf.Logger, Meter: g.conf.Meter, Valid: f.valid, PingEvery: pingEvery, Handles: port, SessionsMax: g.conf.Sessions,
+		Log: g.conf.Logger, Meter: g.conf.Meter, Valid: view.valid, PingEvery: pingEvery, Handles: port, SessionsMax: g.conf.Sessions,
 		MaxConnections: uint32(g.conf.Connections), ErrorRecoveryLevel: uint32(g.conf.Recovery),
 	})
-	s := newServing(ctx, g.conf, server, f)
+	s := newServing(ctx, g.conf, server, view)
 	p := newPortals(ctx, server, &g.conf)
 	g.mu.Lock()
 	g.portals = p
@@ -140,10 +138,10 @@ func (g *Gateway) live(ctx context.Context) error {
 
 // serve has what is configured be served, from one change to the next.
 func (g *Gateway) serve(ctx context.Context, s *serving, tasks *sync.WaitGroup) error {
-	if err := g.announce(ctx, s.fleet); err != nil {
+	if err := g.announce(ctx, s.view); err != nil {
 		return err
 	}
-	if err := s.fleet.run(ctx, tasks); err != nil {
+	if err := s.view.run(ctx, tasks); err != nil {
 		return err
 	}
 	tasks.Go(func() { s.regroup(ctx) })
@@ -156,10 +154,10 @@ func (g *Gateway) serve(ctx context.Context, s *serving, tasks *sync.WaitGroup) 
 	g.now.Store(s) // others may greet it
 	s.apply(ctx, all)
 	g.openPortals(s, all)
-	if err := g.announce(ctx, s.fleet); err != nil {
+	if err := g.announce(ctx, s.view); err != nil {
 		return err
 	}
-	g.conf.Logger.Info("iSCSI service started", "targets", len(all.List), "port", s.fleet.port, "portals", g.listening())
+	g.conf.Logger.Info("iSCSI service started", "targets", len(all.List), "port", s.view.port, "portals", g.listening())
 	tasks.Go(func() { s.reportMissingSources(ctx) })
 	for {
 		wctx, cancel := ctx, context.CancelFunc(func() {})
@@ -180,7 +178,7 @@ func (g *Gateway) serve(ctx context.Context, s *serving, tasks *sync.WaitGroup) 
 		all = next
 		s.apply(ctx, all)
 		g.openPortals(s, all)
-		if err := g.announce(ctx, s.fleet); err != nil {
+		if err := g.announce(ctx, s.view); err != nil {
 			return err
 		}
 	}
@@ -190,7 +188,7 @@ func (g *Gateway) serve(ctx context.Context, s *serving, tasks *sync.WaitGroup) 
 // unless there are targets whose initiators it sends to other gateways.
 func (g *Gateway) openPortals(s *serving, all *admin.Targets) {
 	spread := func(t *admin.Target) bool { return t.Spread }
-	if s.fleet.closed() && (len(s.fleet.others()) == 0 || !slices.ContainsFunc(all.List, spread)) {
+	if s.view.closed() && (len(s.view.others()) == 0 || !slices.ContainsFunc(all.List, spread)) {
 		g.currentPortals().close()
 		return
 	}
@@ -201,8 +199,8 @@ func (g *Gateway) openPortals(s *serving, all *admin.Targets) {
 // when an administrator wants the gateway to serve nobody, and opens them when he wants it
 // to again.
 func (g *Gateway) drain(ctx context.Context, s *serving) {
-	for was := s.fleet.drained(); ctx.Err() == nil; {
-		next, now := s.fleet.next(), s.fleet.drained()
+	for was := s.view.drained(); ctx.Err() == nil; {
+		next, now := s.view.next(), s.view.drained()
 		if now != was {
 			was = now
 			if _, all, err := (directory{g}).config(); err == nil {
@@ -230,13 +228,13 @@ func (g *Gateway) leave(ctx context.Context, s *serving) {
 		s.conf.Logger.Warn("cannot notify the other gateways that this gateway is stopping; its images will fail over without a handover", "err", err)
 		return
 	}
-	s.fleet.leave()
+	s.view.leave()
 	if _, all, err := (directory{g}).config(); err == nil {
 		g.openPortals(s, all)
 	}
 	hctx, cancel := context.WithTimeout(ctx, handOverMax)
 	defer cancel()
-	for hctx.Err() == nil && s.hasImages() && len(s.fleet.others()) > 0 {
+	for hctx.Err() == nil && s.hasImages() && len(s.view.others()) > 0 {
 		clock.Sleep(hctx, clock.Real, lookAgain)
 	}
 	lctx, done := context.WithTimeout(ctx, logoutMax)
@@ -246,14 +244,14 @@ func (g *Gateway) leave(ctx context.Context, s *serving) {
 
 // Willing returns the gateways that answer and are to serve, and those of them that have for
 // a while; ok is false if this one does not know.
-func (g *Gateway) Willing() (willing, settled []string, ok bool) {
+func (g *Gateway) Willing() (willing, stable []string, ok bool) {
 	s := g.now.Load()
 	if s == nil {
 		return nil, nil, false
 	}
-	s.fleet.mu.Lock()
-	defer s.fleet.mu.Unlock()
-	return s.fleet.willing(false), s.fleet.willing(true), true
+	s.view.mu.Lock()
+	defer s.view.mu.Unlock()
+	return s.view.willing(false), s.view.willing(true), true
 }
 
 func (g *Gateway) currentPortals() *portals {

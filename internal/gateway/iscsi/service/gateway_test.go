@@ -28,53 +28,53 @@ import (
 
 const disk1 = "iqn.2026-01.com.example:disk1"
 
-// world is a cluster of which only the documents are real.
+// world is a fake cluster in which only the configuration records are real.
 type world struct {
 	documenttest.Memory
-	lives     atomic.Uint64
-	masters   masters
-	limited   atomic.Bool  // the images have limits
-	throttled atomic.Int64 // bytes that were counted against them
-	backlog   atomic.Int64 // the time.Duration by which they delay a command
-	rechecks  atomic.Int64 // calls of Image.Backlog
+	incarnations atomic.Uint64
+	masters      masters
+	limited      atomic.Bool  // the images have limits
+	throttled    atomic.Int64 // bytes that were counted against them
+	backlog      atomic.Int64 // the time.Duration by which they delay a command
+	rechecks     atomic.Int64 // calls of Image.Backlog
 
 	mu     sync.Mutex
 	images map[string]*scsitest.Memory
 	owned  map[*scsitest.Memory]chan struct{} // closed when it is given up
 	// members are those that were started last, by name.
-	members  map[string]*member
-	settled  time.Duration
-	turn     chan struct{} // of Others
-	hold     time.Duration
-	back     time.Duration
-	wildcard bool // the gateways listen on all addresses
-	other    int  // how many images were not opened, because another had the name
+	members    map[string]*member
+	stable     time.Duration
+	othersLock chan struct{} // of Others
+	hold       time.Duration
+	back       time.Duration
+	wildcard   bool // the gateways listen on all addresses
+	other      int  // how many images were not opened, because another had the name
 }
 
 func newWorld() *world {
 	return &world{
 		masters: masters{shared: map[string]int{}, wake: make(chan struct{})},
-		images:  map[string]*scsitest.Memory{}, owned: map[*scsitest.Memory]chan struct{}{}, members: map[string]*member{}, turn: make(chan struct{}, 1),
+		images:  map[string]*scsitest.Memory{}, owned: map[*scsitest.Memory]chan struct{}{}, members: map[string]*member{}, othersLock: make(chan struct{}, 1),
 	}
 }
 
 // member is a gateway's session with a world.
 type member struct {
 	*world
-	client  *rpc.Client
-	gateway atomic.Pointer[Gateway]
-	life    atomic.Uint64
-	fenced  atomic.Bool
-	cut     atomic.Bool // from other gateways
-	blind   atomic.Bool // to what images there are
+	client      *rpc.Client
+	gateway     atomic.Pointer[Gateway]
+	incarnation atomic.Uint64
+	fenced      atomic.Bool
+	cut         atomic.Bool // from other gateways
+	blind       atomic.Bool // to what images there are
 	// written, if set, is called when a write was done, whose answer is lost then.
 	written atomic.Pointer[func()]
 	// answered, if set, is called when another gateway has answered a command.
-	answered atomic.Pointer[func()]
-	sharing  atomic.Pointer[func()] // called before the next shared lock is acquired
-	lost     chan struct{}
-	beside   atomic.Int64 // reads
-	far      atomic.Bool  // from what it reads so
+	answered       atomic.Pointer[func()]
+	sharing        atomic.Pointer[func()] // called before the next shared lock is acquired
+	expired        chan struct{}
+	delegatedReads atomic.Int64 // reads
+	far            atomic.Bool  // from what it reads so
 
 	mu  sync.Mutex
 	has []*opened
@@ -83,21 +83,21 @@ type member struct {
 func (m *member) Cluster() ashlar.ClusterID { return ashlar.ClusterID{1} }
 func (m *member) LeaseValid() bool          { return !m.fenced.Load() }
 
-func (m *member) Life() uint64 { return m.life.Load() }
+func (m *member) Incarnation() uint64 { return m.incarnation.Load() }
 
 func (m *member) Own(ctx context.Context, _ string) (<-chan struct{}, func(), error) {
 	if m.fenced.Load() {
 		<-ctx.Done()
 		return nil, nil, ctx.Err()
 	}
-	m.life.Store(m.lives.Add(1))
-	return m.lost, func() {}, nil
+	m.incarnation.Store(m.incarnations.Add(1))
+	return m.expired, func() {}, nil
 }
 
 // fence ends the session of a gateway, as the masters do.
 func (m *member) fence() {
 	m.fenced.Store(true)
-	close(m.lost)
+	close(m.expired)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, o := range m.has {
@@ -107,7 +107,7 @@ func (m *member) fence() {
 
 func (m *member) Others(ctx context.Context, _ string) ([]string, func(), error) {
 	select {
-	case m.turn <- struct{}{}:
+	case m.othersLock <- struct{}{}:
 	case <-ctx.Done():
 		return nil, nil, ctx.Err()
 	}
@@ -119,11 +119,11 @@ func (m *member) Others(ctx context.Context, _ string) ([]string, func(), error)
 			out = append(out, name)
 		}
 	}
-	return out, func() { <-m.turn }, nil
+	return out, func() { <-m.othersLock }, nil
 }
 
-func (m *member) PutIn(ctx context.Context, life uint64, docs ...ashlar.Document) error {
-	if m.fenced.Load() || m.life.Load() != life {
+func (m *member) PutIn(ctx context.Context, incarnation uint64, docs ...ashlar.Document) error {
+	if m.fenced.Load() || m.incarnation.Load() != incarnation {
 		return ashlar.E("put", ashlar.NoSession, "", nil)
 	}
 	return m.PutDocuments(ctx, docs...)
@@ -187,31 +187,31 @@ func (m *member) Open(ctx context.Context, source, uuid string, _ bool) (Image, 
 	}
 }
 
-func (m *member) OpenBeside(_ context.Context, source, uuid string) (Image, error) {
+func (m *member) OpenDelegated(_ context.Context, source, uuid string) (Image, error) {
 	m.world.mu.Lock()
 	defer m.world.mu.Unlock()
 	d := m.images[source]
 	if d == nil || fmt.Sprintf("%p", d) != uuid || m.fenced.Load() {
 		return nil, ashlar.E("open image", ashlar.NotExist, source, nil)
 	}
-	return &beside{Memory: d, m: m}, nil
+	return &delegatedReader{Memory: d, m: m}, nil
 }
 
-// beside is an image that a member reads beside its owner.
-type beside struct {
+// delegatedReader is an image that a member reads under a delegation.
+type delegatedReader struct {
 	unlimited
 	*scsitest.Memory
 	m      *member
 	closed atomic.Bool
 }
 
-func (b *beside) Object() uint64 { return object(b.Memory) }
+func (b *delegatedReader) Object() uint64 { return object(b.Memory) }
 
-func (b *beside) ReadAt(ctx context.Context, p []byte, off uint64) error {
+func (b *delegatedReader) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	if b.closed.Load() {
 		return errGone
 	}
-	b.m.beside.Add(1)
+	b.m.delegatedReads.Add(1)
 	if b.m.far.Load() {
 		<-ctx.Done()
 		return ctx.Err()
@@ -219,7 +219,7 @@ func (b *beside) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	return b.Memory.ReadAt(ctx, p, off)
 }
 
-func (b *beside) Close(context.Context) error {
+func (b *delegatedReader) Close(context.Context) error {
 	b.closed.Store(true)
 	return nil
 }
@@ -312,7 +312,7 @@ func (w *world) start(t testing.TB, name string) (*Gateway, *member, string) {
 	}
 	id := rpc.Identity{Cluster: ashlar.ClusterID{1}, Role: wire.RoleNode, Name: name, Incarnation: 1, Secret: []byte("secret")}
 	node := rpc.NewServer(id, rpc.ServerOptions{})
-	m := &member{world: w, client: rpc.NewClient(id, rpc.ClientOptions{}), lost: make(chan struct{})}
+	m := &member{world: w, client: rpc.NewClient(id, rpc.ClientOptions{}), expired: make(chan struct{})}
 	w.mu.Lock()
 	w.members[name] = m
 	w.mu.Unlock()
@@ -326,7 +326,7 @@ func (w *world) start(t testing.TB, name string) (*Gateway, *member, string) {
 		portal = addr[strings.LastIndex(addr, ":"):]
 	}
 	g.Store(Start(Config{
-		Name: name, Addr: ln.Addr().String(), Portals: []string{portal}, Cluster: m, Store: w.store(t), Logger: slog.New(slog.DiscardHandler), settled: w.settled, hold: w.hold, back: w.back,
+		Name: name, Addr: ln.Addr().String(), Portals: []string{portal}, Cluster: m, Store: w.store(t), Logger: slog.New(slog.DiscardHandler), stable: w.stable, hold: w.hold, back: w.back,
 	}))
 	t.Cleanup(func() {
 		if err := g.Load().Stop(context.Background()); err != nil {
@@ -639,7 +639,7 @@ func TestALUNMayBeForOneInitiatorOnly(t *testing.T) {
 
 // I-6 and I-7: a gateway whose lease is over is heard of no more, and another goes
 // on with what it had to remember.
-func TestAnotherGatewayTakesTheImagesOfOneThatIsLost(t *testing.T) {
+func TestAnotherGatewayTakesTheImagesOfAFailedOne(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)

@@ -20,16 +20,16 @@ import (
 // send that one the commands. It implements scsi.Device: where the device is not here
 // any more that fails with scsi.ErrMoved.
 type image struct {
-	s        *serving
-	uuid     string
-	readOnly bool
-	block    uint32
-	size     atomic.Uint64 // as it was last heard of
-	own      atomic.Pointer[Image]
-	regions  scsi.Regions
-	used     use
-	lost     atomic.Int64 // the clock.Time since when nobody was reached who has it, 0 if somebody is
-	readers  readers
+	s                *serving
+	uuid             string
+	readOnly         bool
+	block            uint32
+	size             atomic.Uint64 // as it was last heard of
+	own              atomic.Pointer[Image]
+	regions          scsi.Regions
+	used             use
+	unreachableSince atomic.Int64 // the clock.Time since when nobody was reached who has it, 0 if somebody is
+	readers          readers
 	reading
 
 	ctx    context.Context
@@ -41,8 +41,7 @@ type image struct {
 	source string
 	units  map[*scsi.Unit]*route
 
-	// Of keep alone: what the owner has said of the size, and when it was last looked
-	// whether the image may go home.
+	// Only keep uses these: the size that the owner has published, and the time of the last check for a failback.
 	said   uint64
 	looked time.Time
 }
@@ -55,7 +54,7 @@ func (s *serving) newImage(source string, about About) *image {
 		ended: make(chan struct{}), yields: make(chan chan<- error), units: map[*scsi.Unit]*route{},
 	}
 	i.size.Store(about.Size)
-	i.said = s.fleet.size(i.uuid)
+	i.said = s.view.size(i.uuid)
 	i.ctx, i.cancel = context.WithCancel(s.ctx)
 	go func() {
 		defer close(i.ended)
@@ -64,24 +63,24 @@ func (s *serving) newImage(source string, about About) *image {
 	return i
 }
 
-// keep takes and gives the image as the fleet's state asks for, until ctx ends.
+// keep acquires and releases the image as the cluster view requires, until ctx ends.
 func (i *image) keep(ctx context.Context) {
-	f, said := i.s.fleet, ""
+	view, said := i.s.view, ""
 	for ctx.Err() == nil {
-		next := f.next()
+		next := view.next()
 		i.show()
 		i.measure()
 		var err error
 		if i.own.Load() == nil {
-			if yes, why := f.toTake(i.uuid); yes {
+			if yes, why := view.toTake(i.uuid); yes {
 				err = i.take(ctx, why)
 				if err == nil {
 					continue
 				}
 			}
-		} else if !f.says(i.uuid, i.Size()) {
+		} else if !view.says(i.uuid, i.Size()) {
 			err = i.tell(ctx)
-		} else if to, why := f.toGive(i.uuid); to != "" {
+		} else if to, why := view.toGive(i.uuid); to != "" {
 			if err = i.give(ctx, to, why); err == nil {
 				continue
 			}
@@ -100,7 +99,7 @@ func (i *image) keep(ctx context.Context) {
 			}
 		case <-again.C:
 			i.follow(ctx)
-			i.goHome(ctx)
+			i.failBack(ctx)
 		case <-ctx.Done():
 		}
 		again.Stop()
@@ -109,9 +108,9 @@ func (i *image) keep(ctx context.Context) {
 
 // show tells initiators which port group leads to the image directly.
 func (i *image) show() {
-	_, ok := i.s.fleet.way(i.uuid, 0)
+	_, ok := i.s.view.way(i.uuid, 0)
 	i.reach(ok || i.own.Load() != nil)
-	port := i.s.fleet.activePort(i.uuid)
+	port := i.s.view.activePort(i.uuid)
 	if port == 0 {
 		return // soon somebody will have it
 	}
@@ -124,7 +123,7 @@ func (i *image) show() {
 
 // measure lets initiators that send no commands hear of another size.
 func (i *image) measure() {
-	if size := i.s.fleet.size(i.uuid); size != i.said && size != 0 {
+	if size := i.s.view.size(i.uuid); size != i.said && size != 0 {
 		i.said = size
 		i.size.Store(size)
 	}
@@ -149,8 +148,8 @@ func (i *image) take(ctx context.Context, why string) error {
 	defer cancel()
 	go func() {
 		for wctx.Err() == nil {
-			next := i.s.fleet.next()
-			if yes, _ := i.s.fleet.toTake(i.uuid); !yes {
+			next := i.s.view.next()
+			if yes, _ := i.s.view.toTake(i.uuid); !yes {
 				cancel()
 			}
 			select {
@@ -169,27 +168,27 @@ func (i *image) take(ctx context.Context, why string) error {
 	if err := i.have(ctx, o); err != nil {
 		return errors.Join(err, i.close(o))
 	}
-	i.s.conf.Logger.Info("took ownership of an image", "image", i.name(), "why", why, "life", i.s.fleet.life, "after", time.Since(began).Round(time.Millisecond))
+	i.s.conf.Logger.Info("took ownership of an image", "image", i.name(), "why", why, "incarnation", i.s.view.incarnation, "after", time.Since(began).Round(time.Millisecond))
 	return i.tell(ctx)
 }
 
 // tell lets the others know that this gateway has the image.
 func (i *image) tell(ctx context.Context) error {
 	err := state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(w *state.ImageOwner) {
-		if w.Gateway != i.s.conf.Name || w.Life != i.s.fleet.life {
+		if w.Gateway != i.s.conf.Name || w.Life != i.s.view.incarnation {
 			w.Since = time.Now().Unix()
 		}
-		w.Source, w.Gateway, w.Life, w.Size = i.name(), i.s.conf.Name, i.s.fleet.life, i.Size()
+		w.Source, w.Gateway, w.Life, w.Size = i.name(), i.s.conf.Name, i.s.view.incarnation, i.Size()
 	})
 	if err == nil {
-		_, err = i.s.fleet.readOwners(ctx)
+		_, err = i.s.view.readOwners(ctx)
 	}
 	return err
 }
 
 // have makes an image that was opened the device of all units.
 func (i *image) have(ctx context.Context, o Image) error {
-	there := i.s.fleet.ports()
+	there := i.s.view.ports()
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.regions.Renew()
@@ -201,7 +200,7 @@ func (i *image) have(ctx context.Context, o Image) error {
 			return err
 		}
 	}
-	i.tasks.Go(func() { i.readBeside(nil) })
+	i.tasks.Go(func() { i.setDelegatedImage(nil) })
 	return nil
 }
 
@@ -211,13 +210,13 @@ func (i *image) arrive(ctx context.Context, u *scsi.Unit, there map[uint16]bool)
 	if err := u.SetRemote(ctx, nil); err != nil {
 		return err
 	}
-	peers := slices.DeleteFunc(i.s.fleet.running(), func(g admin.Gateway) bool { return !there[g.Port] })
-	floating, ended := i.s.fleet.floatingPorts(), i.s.endedFloating(ctx, peers, u)
+	peers := slices.DeleteFunc(i.s.view.running(), func(g admin.Gateway) bool { return !there[g.Port] })
+	floating, ended := i.s.view.floatingPorts(), i.s.endedFloating(ctx, peers, u)
 	return u.Lost(ctx, func(id scsi.NexusID) bool {
 		if slices.Contains(floating, id.Port) {
 			return slices.Contains(ended, id)
 		}
-		return !there[id.Port] || id.Port == i.s.fleet.port && !i.s.hasNexus(id)
+		return !there[id.Port] || id.Port == i.s.view.port && !i.s.hasNexus(id)
 	})
 }
 
@@ -228,14 +227,14 @@ func (i *image) give(ctx context.Context, to, why string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := i.s.fleet.readOwners(ctx); err != nil {
+	if _, err := i.s.view.readOwners(ctx); err != nil {
 		return err
 	}
 	o, err := i.leave(ctx)
 	if err != nil {
 		return err
 	}
-	i.s.conf.Logger.Info("handed an image over to another gateway", "image", i.name(), "to", to, "why", why, "life", i.s.fleet.life)
+	i.s.conf.Logger.Info("handed an image over to another gateway", "image", i.name(), "to", to, "why", why, "incarnation", i.s.view.incarnation)
 	return i.close(o)
 }
 
@@ -267,7 +266,7 @@ func (i *image) stop() error {
 	i.cancel()
 	<-i.ended
 	i.tasks.Wait()
-	i.readBeside(nil)
+	i.setDelegatedImage(nil)
 	if o := i.own.Swap(nil); o != nil {
 		return i.close(*o)
 	}
@@ -280,13 +279,13 @@ func (i *image) attach(ctx context.Context, u *scsi.Unit, id uint64, block uint3
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.units[u] = r
-	if port := i.s.fleet.activePort(i.uuid); port != 0 {
+	if port := i.s.view.activePort(i.uuid); port != 0 {
 		u.SetActive(port)
 	}
 	if i.own.Load() == nil {
 		return u.SetRemote(ctx, r)
 	}
-	return i.arrive(ctx, u, i.s.fleet.ports())
+	return i.arrive(ctx, u, i.s.view.ports())
 }
 
 func (i *image) detach(u *scsi.Unit) {
@@ -322,11 +321,11 @@ func (i *image) Regions() *scsi.Regions { return &i.regions }
 
 func (i *image) BlockSize() uint32 { return i.block }
 
-// moved returns the error of a device, or that it is not here any more. One that was given
-// away had ended all that was begun: the error is that of a command which came too late. Of
-// one that went with the life of this gateway it is not known what was done.
+// moved returns the error of a device, or reports that the image has moved. A handover waits for all running commands,
+// so the error then belongs to a command that came too late. If the incarnation has ended instead, the outcome of the
+// command is unknown.
 func (i *image) moved(o *Image, err error) error {
-	if err != nil && i.own.Load() != o && i.s.fleet.valid() {
+	if err != nil && i.own.Load() != o && i.s.view.valid() {
 		return scsi.ErrMoved
 	}
 	return err

@@ -16,7 +16,7 @@ func TestRaisingALimitReleasesTheWaitingCommands(t *testing.T) {
 			t.Parallel()
 			path, limit, _ := strings.Cut(name, " ")
 			w := newWorld()
-			w.settled = time.Hour // a move of the image would also release the command
+			w.stable = time.Hour // a move of the image would also release the command
 			members, conns := w.two(t)
 			owner := w.owner(t)
 			g, c, lun := members[owner].gateway.Load(), conns[owner], byte(1)

@@ -28,7 +28,7 @@ const (
 	unansweredMax = 25
 )
 
-// portals are where initiators find gateways at the moment.
+// where has the current portals of the gateways.
 type where struct {
 	mu    sync.Mutex
 	addrs []string
@@ -135,12 +135,11 @@ func (u *user) step(t *testing.T, ctx context.Context, w *where) {
 	u.notes.Add(o)
 }
 
-// I-9: initiators use the same blocks through three gateways while images go from one to
-// the other and gateways are lost and come back.
+// I-9: initiators use the same blocks through three gateways while images move, and gateways fail and return.
 func TestAnImageIsLinearizableWhileItMoves(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
-	w.settled = time.Millisecond
+	w.stable = time.Millisecond
 	id := fmt.Sprintf("%p", w.image("default/a", 1<<20))
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	names := []string{"n1", "n2", "n3"}

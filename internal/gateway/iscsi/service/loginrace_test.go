@@ -39,8 +39,8 @@ func awaitViewBlocked(t *testing.T) {
 // The login of host B overtakes the login of host A. Then B is removed from the ACL.
 func TestAnInitiatorIsLoggedOutAfterConcurrentLogins(t *testing.T) {
 	x := &target{Target: &admin.Target{Name: disk1, ACL: admin.ACL{Addresses: []string{"ALL"}}}}
-	v := &view{nexuses: map[scsi.NexusID]*scsi.Nexus{}}
-	x.views = map[viewer]*view{{}: v}
+	v := &targetView{nexuses: map[scsi.NexusID]*scsi.Nexus{}}
+	x.views = map[viewer]*targetView{{}: v}
 	log := slog.New(slog.DiscardHandler)
 	s := &serving{conf: Config{Logger: log}, server: iscsi.NewServer(openDirectory{}, iscsi.Options{Log: log}), targets: map[string]*target{disk1: x}}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -51,7 +51,7 @@ func TestAnInitiatorIsLoggedOutAfterConcurrentLogins(t *testing.T) {
 	s.mu.Lock() // the test acts as the login of B
 	done := make(chan error, 1)
 	go func() {
-		_, err := s.view(disk1, &iscsi.Initiator{Name: hostA, From: netip.MustParseAddrPort("127.0.0.1:1")}, scsi.NexusID{Initiator: hostA})
+		_, err := s.viewTarget(disk1, &iscsi.Initiator{Name: hostA, From: netip.MustParseAddrPort("127.0.0.1:1")}, scsi.NexusID{Initiator: hostA})
 		done <- err
 	}()
 	awaitViewBlocked(t)

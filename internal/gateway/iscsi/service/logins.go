@@ -18,9 +18,8 @@ import (
 	"github.com/ashlarfs/ashlar/report"
 )
 
-// Some logins are decided by a look at all gateways: whether a target that limits its
-// iSCSI sessions has room for one more, and which gateway is the least busy. The others
-// are asked for who is there; nobody keeps a count that could be wrong.
+// Two decisions about a login need all gateways: whether a target has reached its limit of iSCSI sessions, and which
+// gateway is the least busy. The gateway asks its peers for their sessions, because a stored count could be wrong.
 
 // sessionsAt asks another gateway who is logged in.
 func (s *serving) sessionsAt(ctx context.Context, addr string) ([]report.TargetSession, error) {
@@ -31,11 +30,10 @@ func (s *serving) sessionsAt(ctx context.Context, addr string) ([]report.TargetS
 
 var errFull = errors.New("the target has reached its limit of iSCSI sessions, counted across all gateways")
 
-// room fails with ashlar.Overloaded if a target has as many iSCSI sessions as it may. It
-// fails, too, if a gateway does not answer whose sessions may live: a limit of one may be
-// what keeps a second host from a file system. Nobody else is let in, at any gateway,
-// until done is called.
-func (s *serving) room(ctx context.Context, t *admin.Target, id scsi.NexusID) (done func(), err error) {
+// reserveSession fails with ashlar.Overloaded if a target has reached its limit of iSCSI sessions. It also fails if a
+// gateway that may have sessions does not respond, because a limit of one may protect a file system from a second host.
+// Other logins wait, at all gateways, until done is called.
+func (s *serving) reserveSession(ctx context.Context, t *admin.Target, id scsi.NexusID) (done func(), err error) {
 	if t.SessionsMax == 0 {
 		return func() {}, nil
 	}
@@ -135,10 +133,10 @@ func (s *serving) elsewhere(ctx context.Context, g *Gateway, target string, who 
 		}
 		least.add(o.Initiator.Name, o.Target, who.Name, target)
 	}
-	if s.fleet.closed() {
+	if s.view.closed() {
 		least.own, least.all = math.MaxInt, math.MaxInt
 	}
-	all := s.fleet.answering()
+	all := s.view.answering()
 	for i, r := range s.ask(ctx, all) {
 		var b busy
 		for _, o := range r.sessions {

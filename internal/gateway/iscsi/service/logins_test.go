@@ -27,7 +27,7 @@ func pair(t *testing.T, change func(*admin.Target)) (w *world, serving [2]*servi
 		})
 	}
 	for _, s := range serving {
-		poll(t, "the other is known", func() bool { return len(s.fleet.answering()) == 1 })
+		poll(t, "the other is known", func() bool { return len(s.view.answering()) == 1 })
 	}
 	return w, serving, addrs
 }
@@ -66,10 +66,10 @@ func TestALimitOfSessionsHoldsAtAllGateways(t *testing.T) {
 		t.Error("the older one lives on")
 	}
 	a.Close()
-	poll(t, "there is room at the other gateway", func() bool { _, no := enter(t, addrs[1], as("c")); return no == nil })
+	poll(t, "the other gateway admits a session", func() bool { _, no := enter(t, addrs[1], as("c")); return no == nil })
 
 	// One that may have some, and does not say so, keeps others out until it is gone.
-	silent := &member{world: w, lost: make(chan struct{})}
+	silent := &member{world: w, expired: make(chan struct{})}
 	err := admin.ChangeGateway(t.Context(), w, "n3", func(g *admin.Gateway) { g.Name, g.Addr = "n3", "127.0.0.1:1" })
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func TestADrainedGatewaySendsInitiatorsOn(t *testing.T) {
 	}
 	drain(0, false)
 	poll(t, "the first serves again", func() bool {
-		return slices.ContainsFunc(serving[1].fleet.answering(), func(g admin.Gateway) bool { return g.Name == name(0) })
+		return slices.ContainsFunc(serving[1].view.answering(), func(g admin.Gateway) bool { return g.Name == name(0) })
 	})
 	stopped := make(chan struct{})
 	go func() {
@@ -196,7 +196,7 @@ func TestLoginsAreRedirectedToAGatewayThatListensOnAllAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	poll(t, "the registration is known", func() bool {
-		return slices.ContainsFunc(serving[0].fleet.answering(), func(g admin.Gateway) bool { return len(g.Portals) == 0 })
+		return slices.ContainsFunc(serving[0].view.answering(), func(g admin.Gateway) bool { return len(g.Portals) == 0 })
 	})
 	if _, no := enter(t, addrs[0], as("b")); no == nil || no.Status != pdu.MovedTemporarily || no.Keys["TargetAddress"] != addrs[1] {
 		t.Errorf("the login was not redirected to %s: %v", addrs[1], no)

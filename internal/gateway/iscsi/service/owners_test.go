@@ -31,9 +31,9 @@ func (c *delayedReplies) Documents(ctx context.Context, prefix string) ([]ashlar
 
 func TestALateReplyDoesNotRestoreAnEarlierOwner(t *testing.T) {
 	cluster := &delayedReplies{}
-	f := newFleet(&Config{Cluster: cluster, Clock: clock.Real}, 1, 1)
+	view := newClusterView(&Config{Cluster: cluster, Clock: clock.Real}, 1, 1)
 	read := func() {
-		if _, err := f.readOwners(t.Context()); err != nil {
+		if _, err := view.readOwners(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -44,7 +44,7 @@ func TestALateReplyDoesNotRestoreAnEarlierOwner(t *testing.T) {
 		read()
 	}
 	read()
-	if o := f.owners["image"]; o.Gateway != "g3" || o.Life != 7 {
+	if o := view.owners["image"]; o.Gateway != "g3" || o.Life != 7 {
 		t.Errorf("the owner is %+v, want g3 in session 7", o)
 	}
 }

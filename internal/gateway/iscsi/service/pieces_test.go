@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 )
 
-// large is a WRITE(16) of more than one message has room for, and its data.
+// large returns a WRITE(16) that does not fit into one message, and its data.
 func large(v byte) (cdb, data []byte) {
 	cdb = make([]byte, 16)
 	cdb[0] = 0x8a
@@ -46,7 +46,7 @@ func TestALateWriteInPiecesIsNotExecuted(t *testing.T) {
 		r = u.image.units[u.scsi]
 	}
 	a, err := r.Do(t.Context(), &scsi.Request{
-		Action: scsi.Execute, Target: disk1, Nexus: scsi.NexusID{Initiator: "iqn.2026-01.com.example:late", Port: s.fleet.port},
+		Action: scsi.Execute, Target: disk1, Nexus: scsi.NexusID{Initiator: "iqn.2026-01.com.example:late", Port: s.view.port},
 		Revision: scsi.AnyRevision, Command: &scsi.Command{LUN: [8]byte{1: 1}, CDB: cdb, Out: first, Since: 1, Waiter: gone{}},
 	})
 	if err != nil || a.Status != scsi.Busy {

@@ -55,7 +55,7 @@ func (p *portals) set(addrs []string) {
 	}
 }
 
-// close has the server listen nowhere. Connections live on.
+// close stops listening. Existing connections stay open.
 func (p *portals) close() { p.change(nil) }
 
 // change is set for the listeners. It returns the portals that are gone.
@@ -178,12 +178,12 @@ func (p *portals) lacking() bool {
 // targets and it is to serve.
 func (g *Gateway) Check(context.Context) error {
 	s, all, err := directory{g}.config()
-	if err != nil || len(all.List) == 0 || s.fleet.closed() {
+	if err != nil || len(all.List) == 0 || s.view.closed() {
 		return err
 	}
 	open := g.currentPortals().open()
 	for _, addr := range g.conf.Portals {
-		if at, err := netip.ParseAddrPort(addr); err == nil && s.fleet.tag(at.Addr(), 0) != 0 {
+		if at, err := netip.ParseAddrPort(addr); err == nil && s.view.tag(at.Addr(), 0) != 0 {
 			continue // it floats, and may be elsewhere
 		}
 		if !slices.Contains(open, addr) {

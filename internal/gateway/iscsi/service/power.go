@@ -14,10 +14,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The power of logical units is on as long as a gateway lives. A gateway that starts
-// and finds no other is their power on: what initiators did not want to outlive a loss
-// of power (APTPL = 0, SPC-4 §5.12.5) is forgotten then. A gateway that only lost its
-// session, with the same process, is none.
+// Logical units have power while any gateway runs. A gateway that starts and finds no other gateway powers them on.
+// That discards the state that initiators did not ask to persist through a power loss (APTPL = 0, SPC-4 §5.12.5). A
+// gateway whose session has expired within the same process does not power them on.
 
 // powerWait is how long it may take until a gateway that was killed is known to be
 // gone.

@@ -111,7 +111,7 @@ func (s *serving) accessPublished(ctx context.Context, name string, who *iscsi.I
 		return nil, ashlar.E("login", ashlar.NotReady, name, err)
 	case p.Revoked || p.Initiator != who.Name:
 		return nil, noTarget(name)
-	case s.fleet.closed():
+	case s.view.closed():
 		return nil, ashlar.E("login", ashlar.NotReady, name, errDrained)
 	}
 	x := &imageSession{s: s, publication: p, record: state.PublicationDocument(image), changed: make(chan struct{}, 1)}
@@ -120,7 +120,7 @@ func (s *serving) accessPublished(ctx context.Context, name string, who *iscsi.I
 		return nil, ashlar.E("login", ashlar.NotReady, name, err)
 	}
 	return &iscsi.Access{
-		Group: s.fleet.tag(who.To.Addr(), s.fleet.port), In: []iscsi.Account{{Name: p.UUID, Secret: secret}},
+		Group: s.view.tag(who.To.Addr(), s.view.port), In: []iscsi.Account{{Name: p.UUID, Secret: secret}},
 		SessionsMax: publishedLoginsMax, Open: x.start,
 		Admit:   func(_ [8]byte, n int) time.Duration { return x.image.Throttle(n) },
 		Backlog: func([8]byte) time.Duration { return x.image.Backlog() },

@@ -66,11 +66,11 @@ func (x *imageSession) open(ctx context.Context, id scsi.NexusID) (err error) {
 	if x.image, err = s.conf.Cluster.Open(ctx, p.Image, p.UUID, false); err != nil {
 		return ashlar.E("login", ashlar.Busy, p.Image, fmt.Errorf("cannot open the image, which another session or client may own: %w", err))
 	}
-	if !s.fleet.valid() { // the lock and the image must belong to one session with the masters (I-7)
+	if !s.view.valid() { // the lock and the image must belong to one session with the masters (I-7)
 		return ashlar.E("login", ashlar.NotReady, p.Image, errStandby)
 	}
 	x.unit, err = scsi.NewUnit(ctx, scsi.Config{
-		ID: admin.UnitID(ashlar.ClusterID{}, p.Identity()), ReadOnly: p.ReadOnly, Thin: true, Keeper: s.keeper(p.UUID), Ports: s.fleet.targetPorts,
+		ID: admin.UnitID(ashlar.ClusterID{}, p.Identity()), ReadOnly: p.ReadOnly, Thin: true, StateStore: s.stateStore(p.UUID), Ports: s.view.targetPorts,
 	}, x.image)
 	if err != nil {
 		return err

@@ -16,16 +16,16 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// serving is what a gateway serves while it is its turn.
+// serving is the state of one incarnation of a gateway.
 type serving struct {
-	conf   Config
-	ctx    context.Context // of the life
-	server *iscsi.Server
-	fleet  *fleet
-	docs   ashlar.DocumentStore // written in this life only
-	guests guests
-	guide  atomic.Pointer[guide]
-	stops  atomic.Uint64 // how often an owner has said ReadNoMore
+	conf    Config
+	ctx     context.Context // ends with the incarnation
+	server  *iscsi.Server
+	view    *clusterView
+	docs    ashlar.DocumentStore // accepts writes only in this incarnation
+	senders senders
+	guide   atomic.Pointer[guide]
+	stops   atomic.Uint64 // how often an owner has said ReadNoMore
 
 	mu         sync.Mutex // guards what follows
 	all        *admin.Targets
@@ -49,7 +49,7 @@ type target struct {
 	limits atomic.Pointer[limiters]
 	// views are what initiators see: one for all of them, or where a LUN has an
 	// ACL of its own one for each.
-	views map[viewer]*view
+	views map[viewer]*targetView
 }
 
 // viewer is an initiator; the zero one is everybody.
@@ -58,8 +58,8 @@ type viewer struct {
 	from netip.Addr
 }
 
-// view is a target as somebody sees it.
-type view struct {
+// targetView is a target as somebody sees it.
+type targetView struct {
 	scsi    *scsi.Target
 	units   map[uint8]*unit
 	nexuses map[scsi.NexusID]*scsi.Nexus // nil while it begins
@@ -76,19 +76,19 @@ type guided struct {
 	image *image
 }
 
-// inLife writes documents in one life only.
-type inLife struct {
+// incarnationStore writes configuration records only within one incarnation.
+type incarnationStore struct {
 	Cluster
-	life uint64
+	incarnation uint64
 }
 
-func (d inLife) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
-	return d.PutIn(ctx, d.life, docs...)
+func (d incarnationStore) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
+	return d.PutIn(ctx, d.incarnation, docs...)
 }
 
-func newServing(ctx context.Context, conf Config, server *iscsi.Server, f *fleet) *serving {
+func newServing(ctx context.Context, conf Config, server *iscsi.Server, peers *clusterView) *serving {
 	s := &serving{
-		conf: conf, ctx: ctx, server: server, fleet: f, docs: inLife{conf.Cluster, f.life}, targets: map[string]*target{}, units: map[string]*unit{}, images: map[string]*image{},
+		conf: conf, ctx: ctx, server: server, view: peers, docs: incarnationStore{conf.Cluster, peers.incarnation}, targets: map[string]*target{}, units: map[string]*unit{}, images: map[string]*image{},
 		missing: map[string]string{}, applied: make(chan struct{}),
 	}
 	s.guide.Store(&guide{})
@@ -109,7 +109,7 @@ func (s *serving) show() {
 // regroup tells initiators which gateways there are, from one change to the next.
 func (s *serving) regroup(ctx context.Context) {
 	for ctx.Err() == nil {
-		next, groups := s.fleet.next(), s.fleet.groups()
+		next, groups := s.view.next(), s.view.groups()
 		s.mu.Lock()
 		for _, t := range s.targets {
 			for _, v := range t.views {
@@ -161,7 +161,7 @@ func (s *serving) apply(ctx context.Context, all *admin.Targets) {
 		names[conf.Name] = true
 		t := s.targets[conf.Name]
 		if t == nil {
-			t = &target{units: map[uint8]*unit{}, views: map[viewer]*view{}}
+			t = &target{units: map[uint8]*unit{}, views: map[viewer]*targetView{}}
 			t.images.Store(new(map[int]*image))
 			s.targets[conf.Name] = t
 		}
@@ -340,7 +340,7 @@ func (t *target) seen(who viewer) map[uint8]*unit {
 }
 
 // set changes the units of a view.
-func (v *view) set(units map[uint8]*unit) {
+func (v *targetView) set(units map[uint8]*unit) {
 	for n, u := range v.units {
 		if units[n] != u {
 			_ = v.scsi.RemoveUnit(uint16(n)) // it is there
@@ -363,7 +363,7 @@ func (s *serving) served(name string) *target {
 
 // enter begins a nexus of an initiator at a target.
 func (s *serving) enter(ctx context.Context, name string, who *iscsi.Initiator, id scsi.NexusID) (*scsi.Nexus, error) {
-	v, err := s.view(name, who, id)
+	v, err := s.viewTarget(name, who, id)
 	if err != nil {
 		return nil, err
 	}
@@ -376,8 +376,8 @@ func (s *serving) enter(ctx context.Context, name string, who *iscsi.Initiator, 
 	return n, err
 }
 
-// view finds or makes what an initiator sees, and notes that its nexus begins there.
-func (s *serving) view(name string, who *iscsi.Initiator, id scsi.NexusID) (*view, error) {
+// viewTarget finds or makes what an initiator sees, and notes that its nexus begins there.
+func (s *serving) viewTarget(name string, who *iscsi.Initiator, id scsi.NexusID) (*targetView, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sessions := s.server.Sessions() // under mu, or the nexus of a concurrent login would be forgotten
@@ -392,8 +392,8 @@ func (s *serving) view(name string, who *iscsi.Initiator, id scsi.NexusID) (*vie
 	key := t.viewer(who.Name, who.From.Addr())
 	v := t.views[key]
 	if v == nil {
-		v = &view{scsi: scsi.NewTarget(name), nexuses: map[scsi.NexusID]*scsi.Nexus{}}
-		v.scsi.SetGroups(s.fleet.groups())
+		v = &targetView{scsi: scsi.NewTarget(name), nexuses: map[scsi.NexusID]*scsi.Nexus{}}
+		v.scsi.SetGroups(s.view.groups())
 		v.set(t.seen(key))
 		t.views[key] = v
 	}
@@ -434,7 +434,7 @@ func nexusOf(o *iscsi.Session) scsi.NexusID {
 }
 
 // forget drops nexuses that no iSCSI session has any more.
-func (v *view) forget(sessions []iscsi.Session) {
+func (v *targetView) forget(sessions []iscsi.Session) {
 	left := map[scsi.NexusID]bool{}
 	for i := range sessions {
 		left[nexusOf(&sessions[i])] = true
@@ -497,19 +497,19 @@ func (s *serving) tidy() (closed bool) {
 func (s *serving) disown(ctx context.Context, closed bool) {
 	s.untold = false
 	if closed {
-		_, err := s.fleet.readOwners(ctx)
+		_, err := s.view.readOwners(ctx)
 		s.untold = err != nil
 	}
 	served := map[string]bool{}
 	for _, i := range s.images {
 		served[i.uuid] = true
 	}
-	for uuid, life := range s.fleet.has() {
+	for uuid, incarnation := range s.view.has() {
 		if served[uuid] {
 			continue
 		}
 		err := state.ChangeImageOwner(ctx, s.docs, uuid, func(o *state.ImageOwner) {
-			if o.Gateway == s.conf.Name && o.Life == life {
+			if o.Gateway == s.conf.Name && o.Life == incarnation {
 				o.Gateway, o.Life = "", 0
 			}
 		})

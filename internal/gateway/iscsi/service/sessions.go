@@ -82,14 +82,14 @@ func handleForwards(s *rpc.Server, serves func() (*serving, error)) {
 		if err != nil {
 			return nil, err
 		}
-		return nil, i.fleet.stillWaits(ctx, r.Msg.(*wire.StillWaits))
+		return nil, i.view.stillWaits(ctx, r.Msg.(*wire.StillWaits))
 	})
 	s.Handle((*wire.DrainForwards)(nil).Kind(), func(ctx context.Context, _ *rpc.Request) (wire.Message, error) {
 		i, err := serves()
 		if err != nil {
 			return nil, err
 		}
-		return nil, i.guests.drain(ctx, i.conf.Clock)
+		return nil, i.senders.drain(ctx, i.conf.Clock)
 	})
 	s.HandleHere((*wire.Forward)(nil).Kind(), nil)
 	s.Handle((*wire.ReadNoMore)(nil).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
@@ -102,7 +102,7 @@ func handleForwards(s *rpc.Server, serves func() (*serving, error)) {
 	s.Handle((*wire.Withdraw)(nil).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
 		i, err := serves()
 		if err == nil {
-			i.guests.withdraw(r.Msg.(*wire.Withdraw))
+			i.senders.withdraw(r.Msg.(*wire.Withdraw))
 		}
 		return nil, err
 	})

@@ -123,7 +123,7 @@ func TestReservationsHoldThroughAllGateways(t *testing.T) {
 	}
 }
 
-// Who took a reservation from whom is in the log, with the image and the gateway's life.
+// The log names who took a reservation from whom, with the image and the gateway's incarnation.
 func TestALostReservationIsInTheLog(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
@@ -132,7 +132,7 @@ func TestALostReservationIsInTheLog(t *testing.T) {
 	poll(t, "it serves", func() bool { return g.now.Load() != nil })
 	s := g.now.Load()
 	var log bytes.Buffer
-	mine := &serving{conf: s.conf, fleet: s.fleet}
+	mine := &serving{conf: s.conf, view: s.view}
 	mine.conf.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	mine.states.add(&unit{state: "key", lun: admin.LUN{Source: "default/a"}})
 	a, b := scsi.NexusID{Initiator: "iqn.a", Port: 1}, scsi.NexusID{Initiator: "iqn.b", Port: 2}
@@ -140,8 +140,8 @@ func TestALostReservationIsInTheLog(t *testing.T) {
 	is := scsi.State{Revision: 8, Type: scsi.ExclusiveAccess, Holder: b, Events: append(was.Events, scsi.Event{Seq: 8, Nexus: a, Code: 0x2a05})}
 	mine.logState("key", was.Append(nil), is.Append(nil))
 	for _, want := range []string{
-		`msg="persistent reservation changed" image=default/a revision=8 life=1 type=3 holder=iqn.b was=iqn.a`,
-		`msg="unit attention raised for initiators" image=default/a revision=8 life=1 code=2a/05 initiator=iqn.a`,
+		`msg="persistent reservation changed" image=default/a revision=8 incarnation=1 type=3 holder=iqn.b was=iqn.a`,
+		`msg="unit attention raised for initiators" image=default/a revision=8 incarnation=1 code=2a/05 initiator=iqn.a`,
 	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("there is no %s in\n%s", want, &log)
@@ -265,7 +265,7 @@ func keys(t *testing.T, c *iscsitest.Conn) int {
 }
 
 // Of two gateways that could take an image one does, and the other knows it.
-func TestOneOfSeveralTakesWhatALostOneHad(t *testing.T) {
+func TestOneOfSeveralGatewaysTakesTheImageOfAFailedOne(t *testing.T) {
 	t.Parallel()
 	w, members, c := two(t)
 	_, m, addr := w.start(t, "n3")
@@ -358,7 +358,7 @@ func TestACopyGoesFromOneGatewaysImageToAnothers(t *testing.T) {
 // SPC-4 §6.45: an initiator has the image come to the gateway that it uses, both see it
 // with the same answer, and it does not go back at once.
 func TestAnInitiatorHasTheImageComeToIt(t *testing.T) {
-	t.Parallel() // it waits until the second gateway is taken for settled
+	t.Parallel() // it waits until the second gateway counts as stable
 	_, _, c := two(t)
 	groups := func(i int) string {
 		in := do(t, c[i], 1, 255, nil, 0xa3, 0x0a, 0, 0, 0, 0, 0, 0, 0, 255, 0, 0).In
@@ -385,9 +385,9 @@ func groupsNotSet(r *iscsitest.Result) bool {
 	return len(r.Sense) > 13 && r.Sense[12] == 0x67 && r.Sense[13] == 0x0a
 }
 
-// Of two initiators that choose at once one does: the image does not go to both in turn.
+// If two initiators choose at once, one wins. The image does not move twice.
 func TestOneOfTwoInitiatorsChooses(t *testing.T) {
-	t.Parallel() // it waits until the second gateway is taken for settled
+	t.Parallel() // it waits until the second gateway counts as stable
 	w, _, c := two(t)
 	owner, uuid := w.owner(t), fmt.Sprintf("%p", w.images["default/a"])
 	err := state.ChangeImageOwner(t.Context(), w, uuid, func(o *state.ImageOwner) { o.Since = 1 }) // it has long been there
@@ -497,9 +497,9 @@ func TestAllUnitsOfAnImageShareItsRegions(t *testing.T) {
 	}
 }
 
-// What a gateway did when its session was lost is not done again by the next one: whoever
-// wrote meanwhile would lose that (I-9).
-func TestWhatALostOwnerMayHaveDoneIsNotRepeated(t *testing.T) {
+// The next owner does not repeat a command that ran while the previous owner's session expired. That would overwrite
+// the writes in between (I-9).
+func TestACommandOfAnExpiredOwnerIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
@@ -518,7 +518,7 @@ func TestWhatALostOwnerMayHaveDoneIsNotRepeated(t *testing.T) {
 	s.mu.Unlock()
 	lose := func() {
 		m.fenced.Store(true)
-		close(m.lost)
+		close(m.expired)
 		for i.own.Load() != nil {
 			clock.Sleep(t.Context(), clock.Real, time.Millisecond)
 		}

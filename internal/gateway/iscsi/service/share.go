@@ -18,8 +18,8 @@ func likes(uuid, gateway string) uint64 {
 	return x ^ x>>33
 }
 
-// home returns which of some gateways an image likes best.
-func home(uuid string, names []string) (best string) {
+// preferred returns the gateway that ranks highest for an image (rendezvous hashing).
+func preferred(uuid string, names []string) (best string) {
 	var most uint64
 	for _, n := range names {
 		if x := likes(uuid, n); best == "" || x > most || x == most && n < best {
@@ -29,11 +29,9 @@ func home(uuid string, names []string) (best string) {
 	return best
 }
 
-// shareOut says where images go when nobody says otherwise. Each gateway has as many as
-// the others, give or take one; those count that somebody wants there. An image is where it
-// likes to be best as long as there is room: so most stay when one comes or goes, or a
-// gateway does, and return with it. What is free is shared out even if it is wanted
-// somewhere.
+// shareOut places the images that are not assigned to a gateway. The gateways get equal numbers of images, give or take
+// one, and assigned images count. An image goes to its highest-ranking gateway that is not full, so few images move
+// when an image or a gateway is added or removed. The image free is placed even if it is assigned.
 func shareOut(owners map[string]state.ImageOwner, names []string, free string) map[string]string {
 	if len(names) == 0 {
 		return nil
@@ -54,8 +52,8 @@ func shareOut(owners map[string]state.ImageOwner, names []string, free string) m
 	slices.Sort(left)
 	each, more := all/len(names), all%len(names) // so many gateways have one more
 	for _, uuid := range left {
-		room := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return has[n] > each || has[n] == each && more == 0 })
-		to := home(uuid, room)
+		notFull := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return has[n] > each || has[n] == each && more == 0 })
+		to := preferred(uuid, notFull)
 		if has[to] == each {
 			more--
 		}
@@ -65,21 +63,20 @@ func shareOut(owners map[string]state.ImageOwner, names []string, free string) m
 	return out
 }
 
-// home returns to which of some gateways an image goes when nobody says otherwise.
-// mu must be held.
-func (f *fleet) home(uuid string, able []string) string {
+// preferred returns the gateway of an image that is not assigned to one. mu must be held.
+func (v *clusterView) preferred(uuid string, able []string) string {
 	slices.Sort(able)
 	key := strings.Join(able, "\x00")
-	shares, ok := f.shares[key]
+	shares, ok := v.shares[key]
 	if !ok {
-		shares = shareOut(f.owners, able, "")
-		f.shares[key] = shares
+		shares = shareOut(v.owners, able, "")
+		v.shares[key] = shares
 	}
 	if to := shares[uuid]; to != "" {
 		return to
 	}
-	if o := f.owners[uuid]; o.Gateway != "" { // it is wanted somewhere
-		return shareOut(f.owners, able, uuid)[uuid]
+	if o := v.owners[uuid]; o.Gateway != "" { // it is wanted somewhere
+		return shareOut(v.owners, able, uuid)[uuid]
 	}
-	return home(uuid, able)
+	return preferred(uuid, able)
 }

@@ -23,8 +23,7 @@ func imagesOf(n, wanted int) map[string]state.ImageOwner {
 	return out
 }
 
-// By chance alone one of three gateways may have most images, and when one is lost nearly
-// all.
+// By chance alone, one of three gateways may own most images, and nearly all after a failure.
 func TestGatewaysHaveAsManyImagesAsEachOther(t *testing.T) {
 	t.Parallel()
 	names := []string{"n1", "n2", "n3", "n4", "n5"}
@@ -48,8 +47,7 @@ func TestGatewaysHaveAsManyImagesAsEachOther(t *testing.T) {
 	}
 }
 
-// When a gateway is lost the others' images stay but for a few, and its own return with it;
-// so do most when an image comes.
+// When a gateway fails, few images of the others move, and its own images return with it. A new image moves few others.
 func TestFewImagesMoveWhenThingsChange(t *testing.T) {
 	t.Parallel()
 	names := []string{"n1", "n2", "n3"}
@@ -76,26 +74,25 @@ func TestFewImagesMoveWhenThingsChange(t *testing.T) {
 	}
 }
 
-// An image that somebody wants elsewhere has a home all the same, which is where it goes
-// when he does not any more.
-func TestAWantedImageHasAHome(t *testing.T) {
+// An assigned image still has a preferred gateway, to which it goes when the assignment ends.
+func TestAnAssignedImageHasAPreferredGateway(t *testing.T) {
 	t.Parallel()
-	f := newFleet(&Config{Name: "n1", Clock: clock.Real}, 1, 1)
-	f.owners = imagesOf(7, 7)
+	view := newClusterView(&Config{Name: "n1", Clock: clock.Real}, 1, 1)
+	view.owners = imagesOf(7, 7)
 	able := []string{"n3", "n1", "n2"}
-	var homes []string
-	for uuid, o := range f.owners {
-		f.change()
-		at := f.home(uuid, able)
+	var choices []string
+	for uuid, o := range view.owners {
+		view.change()
+		at := view.preferred(uuid, able)
 		o.Wanted = ""
-		f.owners[uuid] = o
-		f.change()
-		if got := f.home(uuid, able); got != at {
+		view.owners[uuid] = o
+		view.change()
+		if got := view.preferred(uuid, able); got != at {
 			t.Errorf("%s goes to %s, not to %s", uuid, got, at)
 		}
-		homes = append(homes, at)
+		choices = append(choices, at)
 	}
-	if !slices.Contains(homes, "n2") {
-		t.Errorf("all have their homes at %v", homes)
+	if !slices.Contains(choices, "n2") {
+		t.Errorf("all have their homes at %v", choices)
 	}
 }

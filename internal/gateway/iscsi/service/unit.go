@@ -51,7 +51,7 @@ func (s *serving) describe(t *admin.Target, l *admin.LUN, i *image) (scsi.Config
 		Thin:     l.Parameters["thin_provisioning"] != "0",
 		Rotation: uint16(number(l, "rotation_rate")), Physical: uint8(number(l, "lbppbe")), Aligned: uint16(number(l, "la_lba")),
 		OptimalGrain: uint16(number(l, "optimal_xfer_gran")), OptimalTransfer: uint32(number(l, "optimal_xfer_len")),
-		Keeper: s.keeper(key), Ports: s.fleet.targetPorts,
+		StateStore: s.stateStore(key), Ports: s.view.targetPorts,
 	}
 	var err error
 	if c.NAA, err = hex.DecodeString(l.NAA); err != nil {

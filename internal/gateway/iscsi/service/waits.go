@@ -18,19 +18,19 @@ const waitsMax = 3 * time.Second
 // asker asks the gateway that has sent a command whether its initiator still waits for
 // it: it implements scsi.Waiter.
 type asker struct {
-	f *fleet
-	m *wire.Forward
+	view *clusterView
+	m    *wire.Forward
 }
 
 func (a asker) Waits(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, waitsMax)
 	defer cancel()
-	return a.f.conf.Cluster.Ask(ctx, a.f.addr(a.m.From), &wire.StillWaits{Life: a.m.Life, ID: a.m.ID}, &wire.Empty{}) == nil
+	return a.view.conf.Cluster.Ask(ctx, a.view.addr(a.m.From), &wire.StillWaits{Life: a.m.Life, ID: a.m.ID}, &wire.Empty{}) == nil
 }
 
 // sent are the commands that this gateway has sent to others, by their IDs.
 type sent struct {
-	lost atomic.Uint64 // changes that were not answered
+	unanswered atomic.Uint64 // changes that were not answered
 
 	mu sync.Mutex
 	by map[uint64]*waiting
@@ -86,39 +86,39 @@ var errGivenUp = ashlar.E("forward", ashlar.Canceled, "", errors.New("the forwar
 
 // stillWaits answers the owner of an image. What it says is true of the time after it
 // was asked, however late it arrives.
-func (f *fleet) stillWaits(ctx context.Context, m *wire.StillWaits) error {
-	if m.Life != f.life || !f.valid() || !f.sent.waits(ctx, m.ID) {
+func (v *clusterView) stillWaits(ctx context.Context, m *wire.StillWaits) error {
+	if m.Life != v.incarnation || !v.valid() || !v.sent.waits(ctx, m.ID) {
 		return errGivenUp
 	}
 	return nil
 }
 
-// moments are what another gateway says of its moments: each was told before one of this
-// gateway's, at whose number it stands.
-type moments [1024]struct{ here, there uint64 }
+// peerTimestamps maps logical timestamps of this gateway to the timestamps that a peer had reported before them. It is
+// a ring buffer, indexed by the local timestamp.
+type peerTimestamps [1024]struct{ here, there uint64 }
 
-func (m *moments) note(there uint64) {
-	here := scsi.Moment()
-	m[here%uint64(len(m))] = struct{ here, there uint64 }{here, there}
+func (p *peerTimestamps) note(there uint64) {
+	here := scsi.Timestamp()
+	p[here%uint64(len(p))] = struct{ here, there uint64 }{here, there}
 }
 
-// before returns the latest that was told before a moment of this gateway, 0 if that is
-// not known any more.
-func (m *moments) before(here uint64) uint64 {
-	here = min(here, scsi.Moment())
-	for n := here; n > 0 && here-n < uint64(len(m)); n-- {
-		if o := &m[n%uint64(len(m))]; o.here == n {
+// before returns the peer's latest timestamp that was reported before a local timestamp, or 0 if that is not known any
+// more.
+func (p *peerTimestamps) before(here uint64) uint64 {
+	here = min(here, scsi.Timestamp())
+	for n := here; n > 0 && here-n < uint64(len(p)); n-- {
+		if o := &p[n%uint64(len(p))]; o.here == n {
 			return o.there
 		}
 	}
 	return 0
 }
 
-// heard notes the moment that an answer has brought.
-func (f *fleet) heard(w *way, moment uint64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if p := f.peers[w.name]; p != nil && p.life == w.life {
-		p.told.note(moment)
+// heard records the timestamp of a reply.
+func (v *clusterView) heard(w *way, timestamp uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if p := v.peers[w.name]; p != nil && p.incarnation == w.incarnation {
+		p.told.note(timestamp)
 	}
 }

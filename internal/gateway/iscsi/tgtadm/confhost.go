@@ -113,7 +113,7 @@ func (r *reader) image(t *confTarget, u *confUnit) {
 	r.conf.disks = append(r.conf.disks, d)
 }
 
-// imageNameMax leaves room for what is added to an image's name while it is copied.
+// imageNameMax leaves space for the suffix that an image's name has during a copy.
 const imageNameMax = 63 - len(client.ImageIncoming)
 
 // imageName is that of the image of a unit: the target's, which nobody else has, without the

@@ -27,8 +27,8 @@ func Guard(ctx context.Context, c Cluster, docs ashlar.DocumentStore, edit func(
 	return whileFree(ctx, docs, thatFits(ctx, c.SourceInfo, withBoundFiles(ctx, c, docs, withUniqueIdentities(ctx, c, edit))))
 }
 
-// State returns what a logical unit keeps, by Target.UnitKey, and the document that
-// it is from, of Version 0 if there is none yet.
+// State returns the state of a logical unit, by Target.UnitKey, and its configuration record. The record's Version is 0
+// if it does not exist.
 func State(ctx context.Context, docs ashlar.DocumentReader, key string) (*scsi.State, ashlar.Document, error) {
 	name := state.UnitDocuments + key
 	all, _, err := docs.Documents(ctx, name)
@@ -43,9 +43,9 @@ func State(ctx context.Context, docs ashlar.DocumentReader, key string) (*scsi.S
 	return s, d, err
 }
 
-// whileFree has a change of targets fail with ashlar.Busy if it takes a medium that an
-// initiator keeps from removal (SPC-4 §6.17), as Linux does while a disk is open. No
-// initiator comes between: its wish is kept in a document that the change needs.
+// whileFree makes a change of targets fail with ashlar.Busy if it removes a medium whose removal an initiator prevents
+// (SPC-4 §6.17). Linux prevents that while a disk is open. No initiator can race with the change, because the change is
+// conditional on the record that stores the prevention.
 func whileFree(ctx context.Context, docs ashlar.DocumentReader, edit func(*admin.Targets) error) func(*admin.Targets) error {
 	return func(all *admin.Targets) error {
 		was := media(all)

@@ -12,8 +12,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nbd"
 )
 
-// lostOwnerWait exceeds the time after which the masters release the images of a dead client.
-const lostOwnerWait = 6 * time.Second
+// deadOwnerWait exceeds the time after which the masters release the images of a dead client.
+const deadOwnerWait = 6 * time.Second
 
 // closeTimeout bounds the wait for the release of an image.
 const closeTimeout = 15 * time.Second
@@ -83,7 +83,7 @@ func (i *source) openOrWait(ctx context.Context, name string, o client.OpenImage
 	if !errors.Is(first, ashlar.Busy) {
 		return image, first
 	}
-	ctx, cancel := context.WithTimeout(ctx, lostOwnerWait)
+	ctx, cancel := context.WithTimeout(ctx, deadOwnerWait)
 	defer cancel()
 	o.Wait = true
 	image, err := i.Client.OpenImage(ctx, name, o)

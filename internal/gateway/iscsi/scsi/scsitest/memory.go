@@ -80,7 +80,7 @@ func (m *Memory) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) e
 	return nil
 }
 
-// Zero implements scsi.Device. Only whole pages give their room back.
+// Zero deallocates only whole pages.
 func (m *Memory) Zero(ctx context.Context, off, n uint64) error {
 	if err := m.before(ctx, "zero"); err != nil {
 		return err

@@ -13,23 +13,21 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A gateway that has not an image reads it beside the owner, where the data is: with the
-// answer to a READ the owner lets it do the next ones by itself. Before the state of a
-// logical unit changes, a reservation say, the owner has all others ask again. See
-// docs/internals/decisions/0013-gateways-read-beside-the-owner.md.
+// With its reply to a READ, the owner of an image grants the sending gateway a read delegation. That gateway then
+// serves further reads directly from the chunkservers. The owner recalls all delegations before the state of a logical
+// unit changes, for example by a reservation. See docs/internals/decisions/0013-gateways-read-beside-the-owner.md.
 const (
-	// besideMax is how long after it has sent a READ a gateway may do others itself.
-	besideMax = state.ReadBesideMax
-	// besideOver is besideMax for who let it: clocks do not run alike.
-	besideOver = besideMax + besideMax/10
-	// besideShunned is how long a gateway does not try again to read an image by itself when
-	// that has failed.
-	besideShunned = 10 * time.Second
-	// openBesideMax is how long an image may take to be opened beside its owner.
-	openBesideMax = 5 * time.Second
+	// delegationTerm is the duration of a read delegation, counted from the time at which the READ was sent.
+	delegationTerm = state.ReadBesideMax
+	// delegationExpiry is delegationTerm as the owner counts it, with a margin for clock drift.
+	delegationExpiry = delegationTerm + delegationTerm/10
+	// delegatedReadBackoff is how long a gateway forwards all reads after a delegated read has failed.
+	delegatedReadBackoff = 10 * time.Second
+	// openDelegatedTimeout limits the time to open an image for delegated reads.
+	openDelegatedTimeout = 5 * time.Second
 )
 
-// readers are the gateways that may read an image beside this one, which has it.
+// readers tracks the read delegations that this gateway has granted as the owner of an image.
 type readers struct {
 	mu    sync.Mutex
 	until map[string]clock.Time // by name
@@ -42,12 +40,12 @@ type readers struct {
 func (r *readers) taken(now clock.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.former = now.Add(besideOver)
+	r.former = now.Add(delegationExpiry)
 }
 
-// let notes that a gateway may read the image by itself, if it knows the State of the unit,
+// grantDelegation notes that a gateway may read the image by itself, if it knows the State of the unit,
 // and returns the inode, 0 if it may not.
-func (i *image) let(from string, u *scsi.Unit, revision uint64) uint64 {
+func (i *image) grantDelegation(from string, u *scsi.Unit, revision uint64) uint64 {
 	r, now := &i.readers, i.s.conf.Clock.Now()
 	r.mu.Lock()
 	ok := r.alone == 0 && u.State().Revision == revision
@@ -55,12 +53,12 @@ func (i *image) let(from string, u *scsi.Unit, revision uint64) uint64 {
 		if r.until == nil {
 			r.until = map[string]clock.Time{}
 		}
-		r.until[from] = now.Add(besideOver)
+		r.until[from] = now.Add(delegationExpiry)
 	}
 	r.mu.Unlock()
 	// Whoever has the image next counts from when it got it.
 	o := i.own.Load()
-	if !ok || o == nil || !i.s.fleet.valid() {
+	if !ok || o == nil || !i.s.view.valid() {
 		return 0
 	}
 	return (*o).Object()
@@ -133,14 +131,13 @@ func (i *image) stopReading(ctx context.Context, name string, until clock.Time) 
 	left := func() time.Duration { return until.Sub(i.s.conf.Clock.Now()) }
 	actx, cancel := context.WithTimeout(ctx, left())
 	defer cancel()
-	if i.s.conf.Cluster.Ask(actx, i.s.fleet.addr(name), &wire.ReadNoMore{}, &wire.Empty{}) != nil {
+	if i.s.conf.Cluster.Ask(actx, i.s.view.addr(name), &wire.ReadNoMore{}, &wire.Empty{}) != nil {
 		clock.Sleep(ctx, clock.Real, left())
 	}
 }
 
-// allowance is what the owner has said of an image, when it let this gateway read a unit of
-// it.
-type allowance struct {
+// readDelegation permits this gateway to read a logical unit whose image another gateway owns.
+type readDelegation struct {
 	until   clock.Time
 	stops   uint64 // of the gateway when it was asked
 	object  uint64
@@ -148,43 +145,43 @@ type allowance struct {
 	ctx     context.Context // ends with it
 }
 
-// holds tells whether the allowance is good.
-func (a *allowance) holds(s *serving) bool {
-	return a.stops == s.stops.Load() && s.conf.Clock.Now() < a.until
+// holds reports whether the delegation is still valid.
+func (d *readDelegation) holds(s *serving) bool {
+	return d.stops == s.stops.Load() && s.conf.Clock.Now() < d.until
 }
 
 // reading is what a gateway keeps of an image that another has.
 type reading struct {
-	read    atomic.Uint32           // reads that the owner was not told of
-	beside  atomic.Pointer[besides] // nil until it was worth it
-	shunned atomic.Int64            // until which clock.Time only the owner reads
-	opening atomic.Bool
-	tasks   sync.WaitGroup
+	read      atomic.Uint32                  // reads that the owner was not told of
+	delegated atomic.Pointer[delegatedImage] // nil until it was worth it
+	shunned   atomic.Int64                   // until which clock.Time only the owner reads
+	opening   atomic.Bool
+	tasks     sync.WaitGroup
 }
 
-// besides is an image that is open beside its owner.
-type besides struct {
+// delegatedImage is an image that is open for delegated reads.
+type delegatedImage struct {
 	Image
 	object uint64
 }
 
-// Read implements scsi.Remote. The allowance is looked at again when the data is there: so
-// all was read while it was good. Halfway through it one read goes to the owner, for the next.
+// Read serves a read under a delegation. It checks the delegation again afterwards, so the whole read happened while it
+// was valid. After half of the term, one read goes to the owner to renew the delegation.
 func (r *route) Read(_ context.Context, target string, c *scsi.Command, p []byte, off uint64) bool {
-	s, a, o := r.i.s, r.allowed.Load(), r.i.beside.Load()
+	s, a, o := r.i.s, r.delegation.Load(), r.i.delegated.Load()
 	if a == nil || o == nil || o.object != a.object || !a.holds(s) || s.limits(target, c.LUN) {
 		return false
 	}
-	if a.until.Sub(s.conf.Clock.Now()) < besideMax/2 && a.renewed.CompareAndSwap(false, true) {
+	if a.until.Sub(s.conf.Clock.Now()) < delegationTerm/2 && a.renewed.CompareAndSwap(false, true) {
 		return false
 	}
 	if err := o.ReadAt(a.ctx, p, off); err != nil {
 		if a.stops == s.stops.Load() { // the owner may reach what this gateway does not
-			r.i.shunned.Store(int64(s.conf.Clock.Now().Add(besideShunned)))
+			r.i.shunned.Store(int64(s.conf.Clock.Now().Add(delegatedReadBackoff)))
 		}
 		return false
 	}
-	if !a.holds(s) || !s.fleet.valid() {
+	if !a.holds(s) || !s.view.valid() {
 		return false
 	}
 	r.i.read.Add(1)
@@ -198,34 +195,34 @@ func (s *serving) limits(target string, lun [8]byte) bool {
 	return t == nil || (*t.limits.Load())[unitOf(lun)] != nil || t.limitedImage(lun) != nil
 }
 
-// allow notes that the owner lets this gateway read an image, which is opened if it is not.
-func (r *route) allow(until clock.Time, stops, object uint64) {
+// acceptDelegation notes that the owner lets this gateway read an image, which is opened if it is not.
+func (r *route) acceptDelegation(until clock.Time, stops, object uint64) {
 	i, now := r.i, r.i.s.conf.Clock.Now()
 	if int64(now) < i.shunned.Load() {
 		return
 	}
 	ctx, end := context.WithTimeout(i.ctx, until.Sub(now))
-	context.AfterFunc(ctx, end) // not before: reads go on with the allowance that they began with
-	r.allowed.Store(&allowance{until: until, stops: stops, object: object, ctx: ctx})
-	if o := i.beside.Load(); o != nil && o.object == object || !i.opening.CompareAndSwap(false, true) {
+	context.AfterFunc(ctx, end) // not earlier: a read keeps the delegation with which it began
+	r.delegation.Store(&readDelegation{until: until, stops: stops, object: object, ctx: ctx})
+	if o := i.delegated.Load(); o != nil && o.object == object || !i.opening.CompareAndSwap(false, true) {
 		return
 	}
 	i.tasks.Go(func() {
 		defer i.opening.Store(false)
-		ctx, cancel := context.WithTimeout(i.ctx, openBesideMax)
+		ctx, cancel := context.WithTimeout(i.ctx, openDelegatedTimeout)
 		defer cancel()
-		o, err := i.s.conf.Cluster.OpenBeside(ctx, i.name(), i.uuid)
+		o, err := i.s.conf.Cluster.OpenDelegated(ctx, i.name(), i.uuid)
 		if err != nil {
 			i.s.conf.Logger.Debug("cannot open an image for direct reads; forwarding reads to its owner", "image", i.name(), "err", err)
 			return
 		}
-		i.readBeside(&besides{o, o.Object()})
+		i.setDelegatedImage(&delegatedImage{o, o.Object()})
 	})
 }
 
-// readBeside changes what is read beside the owner; nil: nothing.
-func (i *image) readBeside(o *besides) {
-	if was := i.beside.Swap(o); was != nil {
+// setDelegatedImage replaces the image for delegated reads, and closes the previous one. o may be nil.
+func (i *image) setDelegatedImage(o *delegatedImage) {
+	if was := i.delegated.Swap(o); was != nil {
 		if err := i.close(was.Image); err != nil {
 			i.s.conf.Logger.Debug("cannot close an image that was open for direct reads", "image", i.name(), "err", err)
 		}

@@ -10,12 +10,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// An image that initiators have moved goes home when they are there again, and stays where
-// it is if they move it again.
-func TestAnImageGoesHomeWithItsInitiators(t *testing.T) {
+// An image that initiators have moved fails back when they reach its preferred gateway again. It stays if they move it
+// again.
+func TestAnImageFailsBackWithItsInitiators(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
-	w.settled, w.back = 50*time.Millisecond, 100*time.Millisecond
+	w.stable, w.back = 50*time.Millisecond, 100*time.Millisecond
 	uuid := fmt.Sprintf("%p", w.image("default/a", 1<<20))
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	names := []string{"n1", "n2"}
@@ -25,7 +25,7 @@ func TestAnImageGoesHomeWithItsInitiators(t *testing.T) {
 		login(t, addrs[i], iscsitest.Options{Target: disk1, Initiator: "iqn.2026-01.com.example:first"}).Close()
 	}
 	at := 0
-	if home(uuid, names) == "n2" {
+	if preferred(uuid, names) == "n2" {
 		at = 1
 	}
 	said := func() state.ImageOwner {
@@ -35,8 +35,8 @@ func TestAnImageGoesHomeWithItsInitiators(t *testing.T) {
 		}
 		return owners[uuid]
 	}
-	isHome := func() bool { o := said(); return o.Gateway == names[at] && o.Life != 0 }
-	poll(t, "the image is at home", isHome)
+	isAtPreferred := func() bool { o := said(); return o.Gateway == names[at] && o.Life != 0 }
+	poll(t, "the image is at home", isAtPreferred)
 	away := login(t, addrs[1-at], iscsitest.Options{Target: disk1})
 	if r := do(t, away, 1, 0, []byte{0, 0, 0, 0, 0, 0, 0, byte(2 - at)}, 0xa4, 0x0a, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0); r.Status != 0 {
 		t.Fatalf("set target port groups: %+v", r)
@@ -49,7 +49,7 @@ func TestAnImageGoesHomeWithItsInitiators(t *testing.T) {
 		t.Error("it does not stay with an initiator that is not at its home")
 	}
 	login(t, addrs[at], iscsitest.Options{Target: disk1})
-	poll(t, "the image is at home again", isHome)
+	poll(t, "the image is at home again", isAtPreferred)
 	o := said()
 	if o.Wanted != "" || o.Followed || o.Returned == 0 {
 		t.Errorf("of the image it is said %+v", o)

@@ -19,16 +19,16 @@ type robustHead struct {
 	entry   uintptr // next: the head
 }
 
-// life is a thread that holds the page's robust futex.
-type life struct{ over, done chan struct{} }
+// livenessThread is a thread that holds the page's robust futex.
+type livenessThread struct{ over, done chan struct{} }
 
-// live begins a thread that does nothing but hold it.
-func live(p page) (*life, error) {
+// startLivenessThread starts a thread that only holds the futex.
+func startLivenessThread(p page) (*livenessThread, error) {
 	mem, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return nil, os.NewSyscallError("mmap", err)
 	}
-	l, began := &life{make(chan struct{}), make(chan struct{})}, make(chan error)
+	l, began := &livenessThread{make(chan struct{}), make(chan struct{})}, make(chan error)
 	go func() {
 		defer close(l.done)
 		runtime.LockOSThread() // and not unlocked: the thread ends with this
@@ -49,7 +49,7 @@ func live(p page) (*life, error) {
 	return l, <-began
 }
 
-func (l *life) end() {
+func (l *livenessThread) end() {
 	close(l.over)
 	<-l.done
 }

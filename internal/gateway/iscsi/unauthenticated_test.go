@@ -57,7 +57,7 @@ func TestAllSessionsShareTheirMemoryButNotWithDiscovery(t *testing.T) {
 			}
 			synctest.Wait()
 			if r := do(t, c, read(0, 1)); r.Status != want {
-				t.Errorf("beside sessions of %q: status %#x, want %#x", of, r.Status, want)
+				t.Errorf("with sessions of %q: status %#x, want %#x", of, r.Status, want)
 			}
 		})
 	}

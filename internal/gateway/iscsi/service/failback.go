@@ -10,30 +10,30 @@ import (
 	"github.com/ashlarfs/ashlar/report"
 )
 
-// An image that initiators have moved, because a gateway was out of their reach, goes home
-// when it has been elsewhere for returnAfter and each initiator that is logged in to it there
-// has been logged in at home for as long. It does so once in returnEvery: who moves it
-// again has a reason that is not seen here, and keeps it.
+// Initiators can move an image because they cannot reach its preferred gateway. The image fails back when it has been
+// elsewhere for returnAfter, and each of its initiators has been logged in at the preferred gateway for as long. It
+// fails back at most once in returnEvery. Initiators that move it again have a reason that the gateway cannot see, so
+// they keep it.
 const (
 	returnAfter = 10 * time.Minute
 	returnEvery = 24 * time.Hour
 	returnLooks = 20 // in returnAfter
 )
 
-// mayReturn tells whether it is time for an image to go home.
+// mayReturn reports whether an image is due to fail back.
 func mayReturn(o *state.ImageOwner, now time.Time, after time.Duration) bool {
 	return o.Followed && now.Sub(time.Unix(o.Since, 0)) >= after && now.Sub(time.Unix(o.Returned, 0)) >= returnEvery
 }
 
-// goHome leaves the image to the gateways again if initiators have moved it and would find
-// it at home as well.
-func (i *image) goHome(ctx context.Context) {
+// failBack lets the gateways place the image again, if initiators have moved it and can also reach its preferred
+// gateway.
+func (i *image) failBack(ctx context.Context) {
 	now, after := time.Now(), cmp.Or(i.s.conf.back, returnAfter)
 	if i.own.Load() == nil || now.Sub(i.looked) < after/returnLooks {
 		return
 	}
 	i.looked = now
-	g, o, ok := i.s.fleet.homeOf(i.uuid)
+	g, o, ok := i.s.view.preferredOf(i.uuid)
 	if !ok || !mayReturn(&o, now, after) {
 		return
 	}

@@ -17,46 +17,45 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// passMax is how old a pass may be, by the clock of the gateway that gave it. What has
-// slept longer in another gateway, in its socket or in one here is never executed.
-const passMax = 2 * time.Second
+// tokenMax is the maximum age of a forwarding token, by the clock of its issuer. A command that was delayed for longer,
+// in another gateway or in a socket, is never executed.
+const tokenMax = 2 * time.Second
 
-// guests are the other gateways whose commands this one executes.
-type guests struct {
+// senders tracks the peer gateways whose forwarded commands this gateway executes.
+type senders struct {
 	mu sync.Mutex
-	by map[string]*guest
+	by map[string]*sender
 	// drained is the time of the last drain, or 0. Tokens up to that time are invalid.
 	drained clock.Time
 }
 
-// guest is one of them, in its newest life.
-type guest struct {
-	life    uint64
-	begun   uint64 // the last life that has begun
-	begins  bool   // one is about to
-	running map[uint64]context.CancelFunc
-	idle    sync.Cond // signalled when a command has ended, or a life begun
+// sender is the newest incarnation of a peer gateway that forwards commands.
+type sender struct {
+	incarnation uint64
+	begun       uint64 // the last incarnation that has begun
+	begins      bool   // one is about to
+	running     map[uint64]context.CancelFunc
+	idle        sync.Cond // signalled when a command has ended, or an incarnation has begun
 }
 
-var errOldLife = ashlar.E("gateway", ashlar.Stale, "", errors.New("the request is outdated: the gateway that sent it has since started a new session with the masters"))
+var errOldIncarnation = ashlar.E("gateway", ashlar.Stale, "", errors.New("the request is outdated: the gateway that sent it has since started a new session with the masters"))
 
-// greet begins a life of another gateway, if it is later than what is known: when all
-// that came in an earlier one has ended, begin is called. Nobody is answered before that,
-// however often he asks.
-func (g *guests) greet(from string, life uint64, begin func()) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	o := g.by[from]
+// greet registers a newer incarnation of a peer gateway. It calls begin when all commands of earlier incarnations have
+// ended. No call returns before that, even if the peer repeats its greeting.
+func (s *senders) greet(from string, incarnation uint64, begin func()) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o := s.by[from]
 	if o == nil {
-		o = &guest{running: map[uint64]context.CancelFunc{}}
-		o.idle.L = &g.mu
-		if g.by == nil {
-			g.by = map[string]*guest{}
+		o = &sender{running: map[uint64]context.CancelFunc{}}
+		o.idle.L = &s.mu
+		if s.by == nil {
+			s.by = map[string]*sender{}
 		}
-		g.by[from] = o
+		s.by[from] = o
 	}
-	o.life = max(o.life, life)
-	for o.life == life && o.begun < life {
+	o.incarnation = max(o.incarnation, incarnation)
+	for o.incarnation == incarnation && o.begun < incarnation {
 		if o.begins || len(o.running) > 0 {
 			for _, cancel := range o.running {
 				cancel()
@@ -65,50 +64,50 @@ func (g *guests) greet(from string, life uint64, begin func()) error {
 			continue
 		}
 		o.begins = true
-		g.mu.Unlock()
+		s.mu.Unlock()
 		begin()
-		g.mu.Lock()
-		o.begins, o.begun = false, life
+		s.mu.Lock()
+		o.begins, o.begun = false, incarnation
 		o.idle.Broadcast()
 	}
-	if o.life != life {
-		return errOldLife
+	if o.incarnation != incarnation {
+		return errOldIncarnation
 	}
 	return nil
 }
 
-// enter begins a command, if its gateway is in the life in which it sent it.
-func (g *guests) enter(ctx context.Context, m *wire.Forward) (context.Context, func(), bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	o := g.by[m.From]
-	if o == nil || o.begun != m.Life || o.life != m.Life || g.drained != 0 && clock.Time(m.Pass) <= g.drained {
+// enter begins a command, if the incarnation that has sent it is still current.
+func (s *senders) enter(ctx context.Context, m *wire.Forward) (context.Context, func(), bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o := s.by[m.From]
+	if o == nil || o.begun != m.Life || o.incarnation != m.Life || s.drained != 0 && clock.Time(m.Pass) <= s.drained {
 		return nil, nil, false
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	o.running[m.ID] = cancel
 	return ctx, func() {
 		cancel()
-		g.mu.Lock()
-		defer g.mu.Unlock()
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		delete(o.running, m.ID)
 		o.idle.Broadcast()
 	}, true
 }
 
 // drain serves wire.DrainForwards. A sender whose initiator still waits gets a new token and repeats its command.
-func (g *guests) drain(ctx context.Context, clk clock.Clock) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.drained = clk.Now()
-	accepted := map[*guest][]uint64{}
-	for _, o := range g.by {
+func (s *senders) drain(ctx context.Context, clk clock.Clock) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.drained = clk.Now()
+	accepted := map[*sender][]uint64{}
+	for _, o := range s.by {
 		accepted[o] = slices.Collect(maps.Keys(o.running))
 	}
 	for o, ids := range accepted {
 		stop := context.AfterFunc(ctx, func() {
-			g.mu.Lock()
-			defer g.mu.Unlock()
+			s.mu.Lock()
+			defer s.mu.Unlock()
 			o.idle.Broadcast()
 		})
 		for ctx.Err() == nil && slices.ContainsFunc(ids, func(id uint64) bool { return o.running[id] != nil }) {
@@ -120,30 +119,30 @@ func (g *guests) drain(ctx context.Context, clk clock.Clock) error {
 }
 
 // withdraw aborts a command.
-func (g *guests) withdraw(m *wire.Withdraw) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if o := g.by[m.From]; o != nil && o.life == m.Life {
+func (s *senders) withdraw(m *wire.Withdraw) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if o := s.by[m.From]; o != nil && o.incarnation == m.Life {
 		if cancel := o.running[m.ID]; cancel != nil {
 			cancel()
 		}
 	}
 }
 
-// greeted answers another gateway. What its nexuses held in an earlier life is given
-// up before it can send anything.
+// greeted replies to the greeting of a peer gateway. It releases the reservations of the peer's earlier incarnations
+// before the peer can send a command.
 func (s *serving) greeted(m *wire.GreetGateway) (*wire.GatewayPass, error) {
-	if !s.fleet.valid() {
+	if !s.view.valid() {
 		return nil, ashlar.E("gateway", ashlar.NotReady, s.conf.Name, errors.New("the gateway's lease from the masters has expired"))
 	}
-	err := s.guests.greet(m.From, m.Life, func() {
+	err := s.senders.greet(m.From, m.Life, func() {
 		var owned []*scsi.Unit
 		for _, u := range s.guide.Load().units {
 			if u.image.own.Load() != nil {
 				owned = append(owned, u.scsi)
 			}
 		}
-		ended := s.endedFloating(s.ctx, s.fleet.running(), owned...)
+		ended := s.endedFloating(s.ctx, s.view.running(), owned...)
 		for _, u := range owned { // also if nobody waits for the answer any more
 			if err := u.Lost(s.ctx, func(id scsi.NexusID) bool { return id.Port == m.Port || slices.Contains(ended, id) }); err != nil {
 				s.conf.Logger.Warn("cannot release the SCSI reservations from a peer gateway's previous session", "gateway", m.From, "err", err)
@@ -153,19 +152,19 @@ func (s *serving) greeted(m *wire.GreetGateway) (*wire.GatewayPass, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &wire.GatewayPass{Life: s.fleet.life, Pass: int64(s.conf.Clock.Now()), Moment: scsi.Moment()}, nil
+	return &wire.GatewayPass{Life: s.view.incarnation, Pass: int64(s.conf.Clock.Now()), Moment: scsi.Timestamp()}, nil
 }
 
 // forwarded executes a command of another gateway.
 func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarded, error) {
 	m := r.Msg.(*wire.Forward)
-	ctx, leave, ok := s.guests.enter(ctx, m)
+	ctx, leave, ok := s.senders.enter(ctx, m)
 	if !ok {
 		return &wire.Forwarded{Outcome: wire.ForwardLate}, nil
 	}
 	defer leave()
 	timely := func() bool {
-		return m.To == s.fleet.life && s.conf.Clock.Now().Sub(clock.Time(m.Pass)) <= passMax && s.fleet.valid()
+		return m.To == s.view.incarnation && s.conf.Clock.Now().Sub(clock.Time(m.Pass)) <= tokenMax && s.view.valid()
 	}
 	if !timely() {
 		return &wire.Forwarded{Outcome: wire.ForwardLate}, nil
@@ -180,10 +179,10 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 		return waitReply(g.backlog(m)), nil
 	}
 	if q.Command != nil {
-		q.Command.Since, q.Command.Waiter = m.Since, asker{s.fleet, m}
+		q.Command.Since, q.Command.Waiter = m.Since, asker{s.view, m}
 	}
 	if q.Action == scsi.Execute && !m.Admitted {
-		u.image.used.count(s.fleet.portOf(m.From), 1+int(m.Beside))
+		u.image.used.count(s.view.portOf(m.From), 1+int(m.Beside))
 		if d := g.admit(m, q.Command); d > 0 {
 			return waitReply(d), nil
 		}
@@ -197,7 +196,7 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 	if errors.Is(err, scsi.ErrMoved) {
 		return &wire.Forwarded{Outcome: wire.ForwardMoved}, nil
 	}
-	if err == nil && !s.fleet.valid() { // whatever it came to, it is not known here
+	if err == nil && !s.view.valid() { // whatever it came to, it is not known here
 		err = ashlar.E("gateway", ashlar.NoSession, s.conf.Name, errors.New("the gateway's lease from the masters has expired"))
 	}
 	if err != nil {
@@ -205,13 +204,13 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 	}
 	out := &wire.Forwarded{
 		Outcome: wire.ForwardDone, Status: uint8(a.Status), Sense: a.Sense, Transfer: a.Transfer, State: a.State, Data: a.In,
-		Size: u.image.Size(), Moment: scsi.Moment(),
+		Size: u.image.Size(), Moment: scsi.Timestamp(),
 	}
 	switch {
 	case a.Stale:
 		out.Outcome = wire.ForwardStale
-	case q.Beside() && !s.limits(m.Target, q.Command.LUN):
-		out.Object = u.image.let(m.From, u.scsi, m.Revision)
+	case q.Delegable() && !s.limits(m.Target, q.Command.LUN):
+		out.Object = u.image.grantDelegation(m.From, u.scsi, m.Revision)
 	}
 	return out, nil
 }
@@ -223,7 +222,7 @@ func waitReply(d time.Duration) *wire.Forwarded {
 func request(m *wire.Forward) *scsi.Request {
 	q := &scsi.Request{
 		Action: scsi.Action(m.Action), Target: m.Target, Nexus: scsi.NexusID{Initiator: m.Initiator, Port: m.Port},
-		Revision: m.Revision, Code: m.Code, Lost: m.Lost, Gateway: m.From, Life: m.Life,
+		Revision: m.Revision, Code: m.Code, Lost: m.Lost, Gateway: m.From, Incarnation: m.Life,
 	}
 	if q.Action == scsi.Execute {
 		out := m.Data

@@ -5,9 +5,8 @@ import (
 	"sync"
 )
 
-// Keeper keeps what a logical unit must not forget: an encoded State. All
-// gateways of a logical unit have Keepers of the same value.
-type Keeper interface {
+// StateStore stores the encoded State of a logical unit. The stores of all gateways of a logical unit share one value.
+type StateStore interface {
 	// Load returns the value, nil if there is none yet.
 	Load(ctx context.Context) ([]byte, error)
 	// Update calls change with the value and puts in its place what change
@@ -17,28 +16,27 @@ type Keeper interface {
 	Update(ctx context.Context, change func(old []byte) ([]byte, error)) error
 }
 
-// MemoryKeeper keeps a value as long as the process lives. Its zero value is
-// ready for use.
-type MemoryKeeper struct {
+// MemoryStateStore keeps a value in memory. Its zero value is ready for use.
+type MemoryStateStore struct {
 	mu    sync.Mutex
 	value []byte
 }
 
-func (k *MemoryKeeper) Load(ctx context.Context) ([]byte, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.value, ctx.Err()
+func (s *MemoryStateStore) Load(ctx context.Context) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.value, ctx.Err()
 }
 
-func (k *MemoryKeeper) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (s *MemoryStateStore) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	b, err := change(k.value)
+	b, err := change(s.value)
 	if err == nil && b != nil {
-		k.value = b
+		s.value = b
 	}
 	return err
 }

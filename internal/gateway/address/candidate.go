@@ -16,8 +16,8 @@ import (
 const (
 	// againAfter is the pause after something failed that is tried again.
 	againAfter = time.Second
-	// vacantWithin is how long a machine that was to have lost an address may still answer
-	// for it; another that answers is none of the cluster's.
+	// vacantWithin is how long the previous owner may still answer for an address. A machine that answers later does
+	// not belong to the cluster.
 	vacantWithin = 4 * time.Second
 	// giveTimeout bounds the wait for a lock to be given up; that goes on otherwise.
 	giveTimeout = time.Second
@@ -49,9 +49,9 @@ type Machine interface {
 	Close() error
 }
 
-// seat is this gateway's turn at an address: it waits for the lock, and has the address as
-// long as it has the lock.
-type seat struct {
+// candidate is this gateway's claim to one address. It waits for the lock, and holds the address as long as it holds
+// the lock.
+type candidate struct {
 	*Service
 	a      admin.Address
 	cancel context.CancelFunc
@@ -62,21 +62,21 @@ type seat struct {
 }
 
 // run goes on until ctx ends.
-func (s *seat) run(ctx context.Context) {
-	if err := s.machine.Prepare(); err != nil {
-		s.conf.Logger.Warn("cannot start the floating address watchdog; if this process is killed, failover takes a few seconds longer", "err", err)
+func (c *candidate) run(ctx context.Context) {
+	if err := c.machine.Prepare(); err != nil {
+		c.conf.Logger.Warn("cannot start the floating address watchdog; if this process is killed, failover takes a few seconds longer", "err", err)
 	}
 	for ctx.Err() == nil {
-		changed := s.next()
-		l, err := s.conf.Cluster.Lock(ctx, s.a.Lock())
+		changed := c.next()
+		l, err := c.conf.Cluster.Lock(ctx, c.a.Lock())
 		if err != nil {
 			clock.Sleep(ctx, clock.Real, againAfter)
 			continue
 		}
-		if s.mine(&s.a) {
-			s.locked.Store(true)
-			s.have(ctx, l)
-			s.locked.Store(false)
+		if c.mine(&c.a) {
+			c.locked.Store(true)
+			c.have(ctx, l)
+			c.locked.Store(false)
 		}
 		uctx, cancel := context.WithTimeout(context.Background(), giveTimeout)
 		_ = l.Unlock(uctx) // it goes on otherwise
@@ -90,7 +90,7 @@ func (s *seat) run(ctx context.Context) {
 }
 
 // have takes the address and keeps it until ctx ends or the lock is lost.
-func (s *seat) have(ctx context.Context, l Lock) {
+func (c *candidate) have(ctx context.Context, l Lock) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -100,61 +100,61 @@ func (s *seat) have(ctx context.Context, l Lock) {
 		case <-ctx.Done():
 		}
 	}()
-	if !s.a.Routed && !s.vacate(ctx) {
+	if !c.a.Routed && !c.vacate(ctx) {
 		return
 	}
-	log := s.conf.Logger.With("address", s.a.Net, "interface", s.a.Interface)
-	if err := s.hook(ctx, "take", &s.a); err != nil {
+	log := c.conf.Logger.With("address", c.a.Net, "interface", c.a.Interface)
+	if err := c.hook(ctx, "take", &c.a); err != nil {
 		if ctx.Err() == nil { // or it is to be elsewhere, and the program was ended
-			s.refuse(&s.a, err.Error())
+			c.refuse(&c.a, err.Error())
 		}
-		_ = s.hook(context.Background(), "release", &s.a, s.cause(l)) // some were told; the first that fails said why
+		_ = c.hook(context.Background(), "release", &c.a, c.cause(l)) // some were told; the first that fails said why
 		return
 	}
-	gone := s.servers.open(s.a.Net.Addr())
-	k := keeper{seat: s, lock: l, roll: roll{seat: s}}
-	if err := k.run(ctx); err != nil {
-		s.refuse(&s.a, err.Error())
+	gone := c.servers.open(c.a.Net.Addr())
+	r := renewer{candidate: c, lock: l, roll: roll{candidate: c}}
+	if err := r.run(ctx); err != nil {
+		c.refuse(&c.a, err.Error())
 	}
-	if l.LeaseLeft() <= 0 || !time.Now().Before(k.until) {
-		k.reportLapse()
+	if l.LeaseLeft() <= 0 || !time.Now().Before(r.until) {
+		r.reportExpiry()
 	}
-	k.release()
+	r.release()
 	gone()
-	cause := s.cause(l)
-	if err := s.hook(context.Background(), "release", &s.a, cause); err != nil {
+	cause := c.cause(l)
+	if err := c.hook(context.Background(), "release", &c.a, cause); err != nil {
 		log.Warn("an address.d hook failed for the event `release`, which runs when the gateway gives up a floating address", "err", err)
 	}
-	s.set(&s.a, false)
+	c.set(&c.a, false)
 	log.Info("floating address released", "reason", cause)
 }
 
 // cause is what programs are told of why the address is released.
-func (s *seat) cause(l Lock) string {
-	s.mu.Lock()
-	leaving := s.leaving
-	s.mu.Unlock()
+func (c *candidate) cause(l Lock) string {
+	c.mu.Lock()
+	leaving := c.leaving
+	c.mu.Unlock()
 	switch {
 	case leaving:
 		return "stop"
-	case s.faulty.Load() || l.LeaseLeft() <= 0:
+	case c.faulty.Load() || l.LeaseLeft() <= 0:
 		return "fault"
 	}
 	return "move"
 }
 
 // vacate waits until nobody answers for the address any more.
-func (s *seat) vacate(ctx context.Context) bool {
+func (c *candidate) vacate(ctx context.Context) bool {
 	for began := time.Now(); ctx.Err() == nil; clock.Sleep(ctx, clock.Real, probeEvery) {
-		who, err := s.machine.Vacant(&s.a, func() bool { return s.wasReleased(s.a.Net.Addr()) })
+		who, err := c.machine.Vacant(&c.a, func() bool { return c.wasReleased(c.a.Net.Addr()) })
 		switch {
 		case err != nil:
-			s.refuse(&s.a, err.Error())
+			c.refuse(&c.a, err.Error())
 			return false
 		case who == "":
 			return true
 		case time.Since(began) > vacantWithin:
-			s.refuse(&s.a, "another machine (MAC address "+who+") already uses the address")
+			c.refuse(&c.a, "another machine (MAC address "+who+") already uses the address")
 			return false
 		}
 	}

@@ -11,16 +11,16 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi/scsitest"
 )
 
-// gateways are two targets in front of one device, as two gateways have them:
-// they share what the Keeper keeps, and learn of changes with Refresh.
-func gateways(t *testing.T) (one, two *fixture, keeper *MemoryKeeper) {
-	keeper = new(MemoryKeeper)
-	one = setup(t, Config{Keeper: keeper, Removable: true}, 512)
-	two = setup(t, Config{Keeper: keeper, Removable: true}, 512)
-	return one, two, keeper
+// gateways returns two targets in front of one device, as two gateways have them. They share a StateStore, and learn of
+// changes with Refresh.
+func gateways(t *testing.T) (one, two *fixture, stateStore *MemoryStateStore) {
+	stateStore = new(MemoryStateStore)
+	one = setup(t, Config{StateStore: stateStore, Removable: true}, 512)
+	two = setup(t, Config{StateStore: stateStore, Removable: true}, 512)
+	return one, two, stateStore
 }
 
-func refresh(t *testing.T, f *fixture, k *MemoryKeeper) {
+func refresh(t *testing.T, f *fixture, k *MemoryStateStore) {
 	t.Helper()
 	b, err := k.Load(t.Context())
 	if err == nil {
@@ -34,7 +34,7 @@ func refresh(t *testing.T, f *fixture, k *MemoryKeeper) {
 func TestGatewaysShareReservations(t *testing.T) {
 	one, two, k := gateways(t)
 	a, b := one.nexus("a", 1), two.nexus("b", 2)
-	s, s2 := &story{fixture: one}, &story{fixture: two}
+	s, s2 := &script{fixture: one}, &script{fixture: two}
 	want(t, s.persistent(a, []string{"register", "0", "1"}), "good")
 	want(t, s.persistent(a, []string{"reserve", "1", "WE"}), "good")
 	refresh(t, two, k)
@@ -76,9 +76,9 @@ func TestWhatAGatewayHeldIsFreeWhenItIsLost(t *testing.T) {
 // SPC-4 §5.12.5: APTPL.
 func TestPowerLoss(t *testing.T) {
 	for _, persist := range []bool{false, true} {
-		k := new(MemoryKeeper)
-		f := setup(t, Config{Keeper: k}, 512)
-		n, s := f.nexus("a", 1), &story{fixture: f}
+		k := new(MemoryStateStore)
+		f := setup(t, Config{StateStore: k}, 512)
+		n, s := f.nexus("a", 1), &script{fixture: f}
 		register := []string{"register", "0", "1"}
 		if persist {
 			register = append(register, "aptpl")
@@ -86,7 +86,7 @@ func TestPowerLoss(t *testing.T) {
 		want(t, s.persistent(n, register), "good")
 		want(t, s.persistent(n, []string{"reserve", "1", "EA"}), "good")
 
-		again := setup(t, Config{Keeper: k}, 512) // a gateway restarts: nothing is lost
+		again := setup(t, Config{StateStore: k}, 512) // a gateway restarts: nothing is lost
 		other := again.nexus("b", 1)
 		want(t, do(other, cdb10(0x28, 0, 0, 1)), "conflict")
 		if err := again.unit.PowerLoss(t.Context()); err != nil {
@@ -98,24 +98,24 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// lossyKeeper fails while err is set.
-type lossyKeeper struct {
-	MemoryKeeper
+// lossyStateStore fails while err is set.
+type lossyStateStore struct {
+	MemoryStateStore
 	err error
 }
 
-func (k *lossyKeeper) Update(ctx context.Context, change func([]byte) ([]byte, error)) error {
-	if k.err != nil {
-		return k.err
+func (s *lossyStateStore) Update(ctx context.Context, change func([]byte) ([]byte, error)) error {
+	if s.err != nil {
+		return s.err
 	}
-	return k.MemoryKeeper.Update(ctx, change)
+	return s.MemoryStateStore.Update(ctx, change)
 }
 
-// A reservation that could not be kept is none; one whose holder went while the
-// Keeper did not answer is given up by whoever meets it.
-func TestKeeperThatFails(t *testing.T) {
-	k := new(lossyKeeper)
-	f := setup(t, Config{Keeper: k}, 512)
+// A reservation that could not be stored has no effect. If its holder left while the StateStore was failing, the next
+// command that meets the reservation releases it.
+func TestStateStoreThatFails(t *testing.T) {
+	k := new(lossyStateStore)
+	f := setup(t, Config{StateStore: k}, 512)
 	a, b := f.nexus("a", 1), f.nexus("b", 1)
 	k.err = ashlar.E("keep", ashlar.Unreachable, "", nil)
 	want(t, do(a, "16 00 00 00 00 00"), "status 08")
@@ -177,15 +177,14 @@ func FuzzState(f *testing.F) {
 	})
 }
 
-// FuzzCommand sends any command with any data to units of every sort. None may
-// return more than there is room for, none may change what is reserved for
-// another, read-only or absent.
+// FuzzCommand sends any command with any data to units of every kind. No command may return more than its buffer holds,
+// or change a unit that is reserved for another nexus, read-only or absent.
 func FuzzCommand(f *testing.F) {
 	for _, o := range table() {
 		f.Add([]byte(o.usage), make([]byte, 64), uint32(4096), byte(0))
 	}
 	f.Add(unhex(cdb10(0x42, 0, 0, 24)), unmapList([2]uint64{0, 8}), uint32(0), byte(1))
-	f.Fuzz(func(t *testing.T, cdb, out []byte, room uint32, kind byte) {
+	f.Fuzz(func(t *testing.T, cdb, out []byte, inMax uint32, kind byte) {
 		cfg := Config{Thin: kind&1 != 0, Removable: kind&2 != 0, ReadOnly: kind&4 != 0}
 		dev := scsitest.New(64<<10, 512)
 		var forbidden bool
@@ -214,9 +213,9 @@ func FuzzCommand(f *testing.F) {
 			u.adopt(&State{Revision: 1, Type: WriteExclusive, Holder: holder, Registrations: []Registration{{holder, 1}}})
 		}
 		forbidden = kind&(4|8) != 0
-		r := send(n, &Command{LUN: lun1, CDB: cdb, Out: out, InMax: room % (1 << 20)})
-		if len(r.In) > int(room%(1<<20)) {
-			t.Errorf("%x returned %d bytes, with room for %d", cdb, len(r.In), room%(1<<20))
+		r := send(n, &Command{LUN: lun1, CDB: cdb, Out: out, InMax: inMax % (1 << 20)})
+		if len(r.In) > int(inMax%(1<<20)) {
+			t.Errorf("%x returned %d bytes, into a buffer of %d", cdb, len(r.In), inMax%(1<<20))
 		}
 		if r.Status == CheckCondition && len(r.Sense) == 0 {
 			t.Errorf("%x: no sense data", cdb)
@@ -224,36 +223,34 @@ func FuzzCommand(f *testing.F) {
 	})
 }
 
-// tellingKeeper tells the unit of every change before Update returns, as the
-// keeper of a gateway does that tells all of its units.
-type tellingKeeper struct {
-	MemoryKeeper
+// tellingStateStore notifies the unit of every change before Update returns, as a gateway's store does.
+type tellingStateStore struct {
+	MemoryStateStore
 	unit   *Unit
 	before func()
 }
 
-func (k *tellingKeeper) Update(ctx context.Context, change func([]byte) ([]byte, error)) error {
-	if k.before != nil {
-		k.before()
+func (s *tellingStateStore) Update(ctx context.Context, change func([]byte) ([]byte, error)) error {
+	if s.before != nil {
+		s.before()
 	}
-	if err := k.MemoryKeeper.Update(ctx, change); err != nil {
+	if err := s.MemoryStateStore.Update(ctx, change); err != nil {
 		return err
 	}
-	b, err := k.Load(ctx)
+	b, err := s.Load(ctx)
 	if err != nil {
 		return err
 	}
-	return k.unit.Refresh(b)
+	return s.unit.Refresh(b)
 }
 
-// PREEMPT AND ABORT aborts a command that waits for the Keeper, too, and does not
-// wait for it in turn.
-func TestACommandThatWaitsForTheKeeperIsAborted(t *testing.T) {
+// PREEMPT AND ABORT also aborts a command that waits for the StateStore, and does not wait for that command.
+func TestACommandThatWaitsForTheStateStoreIsAborted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := new(tellingKeeper)
-		f := setup(t, Config{Keeper: k}, 512)
+		k := new(tellingStateStore)
+		f := setup(t, Config{StateStore: k}, 512)
 		k.unit = f.unit
-		a, b, s := f.nexus("a", 1), f.nexus("b", 1), &story{fixture: f}
+		a, b, s := f.nexus("a", 1), f.nexus("b", 1), &script{fixture: f}
 		want(t, s.persistent(a, []string{"register", "0", "1"}), "good")
 		want(t, s.persistent(b, []string{"register", "0", "2"}), "good")
 		var late *running
@@ -267,18 +264,18 @@ func TestACommandThatWaitsForTheKeeperIsAborted(t *testing.T) {
 	})
 }
 
-// sharedKeeper refreshes a second unit of the same image. Like a gateway's keeper, it stops waiting when ctx ends.
-type sharedKeeper struct {
-	*MemoryKeeper
+// sharedStateStore refreshes a second unit of the same image. Like a gateway's store, it stops waiting when ctx ends.
+type sharedStateStore struct {
+	*MemoryStateStore
 	other *Unit
 }
 
-func (k sharedKeeper) Update(ctx context.Context, change func([]byte) ([]byte, error)) error {
-	if err := k.MemoryKeeper.Update(ctx, change); err != nil {
+func (s sharedStateStore) Update(ctx context.Context, change func([]byte) ([]byte, error)) error {
+	if err := s.MemoryStateStore.Update(ctx, change); err != nil {
 		return err
 	}
 	done := make(chan error, 1)
-	go func() { done <- k.other.Reload(context.WithoutCancel(ctx)) }()
+	go func() { done <- s.other.Reload(context.WithoutCancel(ctx)) }()
 	select {
 	case err := <-done:
 		return err
@@ -290,9 +287,9 @@ func (k sharedKeeper) Update(ctx context.Context, change func([]byte) ([]byte, e
 // I-9: a node that stops cancels the forwarded commands before it closes their connections.
 func TestACanceledPreemptionFailsWhileThePreemptedWriteRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		one, two, keeper := gateways(t)
-		a, b, s := one.nexus("a", 1), two.nexus("b", 1), &story{fixture: one}
-		two.unit.keeper = sharedKeeper{keeper, one.unit}
+		one, two, stateStore := gateways(t)
+		a, b, s := one.nexus("a", 1), two.nexus("b", 1), &script{fixture: one}
+		two.unit.stateStore = sharedStateStore{stateStore, one.unit}
 		want(t, s.persistent(a, []string{"register", "0", "1"}), "good")
 		want(t, s.persistent(b, []string{"register", "0", "2"}), "good")
 		release := make(chan struct{})

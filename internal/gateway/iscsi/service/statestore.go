@@ -13,18 +13,17 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-// keeper keeps the state of a logical unit in a document: it implements
-// scsi.Keeper.
-type keeper struct {
+// stateStore is a scsi.StateStore that keeps the state of a logical unit in a configuration record.
+type stateStore struct {
 	docs ashlar.DocumentStore
 	name string
 	// changed is told of every new value, and of the one before.
 	changed func(ctx context.Context, old, value []byte)
 }
 
-// keeper returns the keeper of the state under a key.
-func (s *serving) keeper(key string) *keeper {
-	return &keeper{s.docs, state.UnitDocuments + key, func(ctx context.Context, old, value []byte) {
+// stateStore returns the store of the state with a key.
+func (s *serving) stateStore(key string) *stateStore {
+	return &stateStore{s.docs, state.UnitDocuments + key, func(ctx context.Context, old, value []byte) {
 		s.logState(key, old, value)
 		if err := s.states.changed(ctx, key, value); err != nil {
 			s.conf.Logger.Error("cannot apply the stored SCSI state of a logical unit", "key", key, "err", err)
@@ -32,23 +31,23 @@ func (s *serving) keeper(key string) *keeper {
 	}}
 }
 
-// read returns the document, of version 0 if there is none.
-func (k *keeper) read(ctx context.Context) (ashlar.Document, error) {
-	docs, _, err := k.docs.Documents(ctx, k.name)
-	if err != nil || len(docs) == 0 || docs[0].Name != k.name {
-		return ashlar.Document{Name: k.name}, err
+// read returns the record. Its version is 0 if it does not exist.
+func (s *stateStore) read(ctx context.Context) (ashlar.Document, error) {
+	docs, _, err := s.docs.Documents(ctx, s.name)
+	if err != nil || len(docs) == 0 || docs[0].Name != s.name {
+		return ashlar.Document{Name: s.name}, err
 	}
 	return docs[0], nil
 }
 
-func (k *keeper) Load(ctx context.Context) ([]byte, error) {
-	d, err := k.read(ctx)
+func (s *stateStore) Load(ctx context.Context) ([]byte, error) {
+	d, err := s.read(ctx)
 	return d.Value, err
 }
 
-func (k *keeper) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
+func (s *stateStore) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
 	for {
-		d, err := k.read(ctx)
+		d, err := s.read(ctx)
 		if err != nil {
 			return err
 		}
@@ -58,8 +57,8 @@ func (k *keeper) Update(ctx context.Context, change func(old []byte) ([]byte, er
 		}
 		old := d.Value
 		d.Value = value
-		if err = k.docs.PutDocuments(ctx, d); err == nil {
-			k.changed(ctx, old, value)
+		if err = s.docs.PutDocuments(ctx, d); err == nil {
+			s.changed(ctx, old, value)
 		}
 		if !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
 			return err
@@ -82,7 +81,7 @@ func (s *serving) logState(key string, old, value []byte) {
 	if units := s.states.of(key); len(units) > 0 {
 		source = units[0].lun.Source
 	}
-	log := s.conf.Logger.With("image", source, "revision", is.Revision, "life", s.fleet.life)
+	log := s.conf.Logger.With("image", source, "revision", is.Revision, "incarnation", s.view.incarnation)
 	if was.Type != is.Type || was.Holder != is.Holder {
 		log.Info("persistent reservation changed", "type", is.Type, "holder", is.Holder.Initiator, "was", was.Holder.Initiator)
 	}

@@ -20,8 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// I-9: what a gateway sent under an old pass, in a former life or to a former life of the
-// owner is not executed, and says so.
+// I-9: a command with an old token, from an earlier incarnation, or to an earlier incarnation of the owner is refused.
 func TestALateForwardIsRefused(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
@@ -35,11 +34,11 @@ func TestALateForwardIsRefused(t *testing.T) {
 		unit = id
 	}
 	poll(t, "the image is here", func() bool { return s.hasImages() })
-	greet := func(life uint64) (*wire.GatewayPass, error) {
+	greet := func(incarnation uint64) (*wire.GatewayPass, error) {
 		p := new(wire.GatewayPass)
-		return p, m.Ask(t.Context(), g.conf.Addr, &wire.GreetGateway{From: "other", Life: life, Port: 9}, p)
+		return p, m.Ask(t.Context(), g.conf.Addr, &wire.GreetGateway{From: "other", Life: incarnation, Port: 9}, p)
 	}
-	pass, err := greet(5)
+	token, err := greet(5)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +47,7 @@ func TestALateForwardIsRefused(t *testing.T) {
 		cdb := make([]byte, 10)
 		cdb[0], cdb[8] = 0x2a, 1
 		f := &wire.Forward{
-			From: "other", Life: 5, To: pass.Life, Pass: pass.Pass, ID: forwards.Add(1), Unit: unit, Action: uint8(scsi.Execute), Target: disk1,
+			From: "other", Life: 5, To: token.Life, Pass: token.Pass, ID: forwards.Add(1), Unit: unit, Action: uint8(scsi.Execute), Target: disk1,
 			Initiator: "iqn.2026-01.me,i,0x000000000000", Port: 9, Revision: scsi.AnyRevision, CDB: cdb, Data: make([]byte, 512),
 		}
 		f.Data[0] = 1
@@ -60,11 +59,11 @@ func TestALateForwardIsRefused(t *testing.T) {
 		return a.Outcome
 	}
 	for what, change := range map[string]func(*wire.Forward){
-		"an old pass":              func(f *wire.Forward) { f.Pass = int64(clock.Real.Now().Add(-passMax - time.Millisecond)) },
-		"a former life":            func(f *wire.Forward) { f.Life-- },
-		"a life that has not come": func(f *wire.Forward) { f.Life++ },
-		"who has not greeted":      func(f *wire.Forward) { f.From = "nobody" },
-		"another life's pass":      func(f *wire.Forward) { f.To++ },
+		"an old token":                     func(f *wire.Forward) { f.Pass = int64(clock.Real.Now().Add(-tokenMax - time.Millisecond)) },
+		"an earlier incarnation":           func(f *wire.Forward) { f.Life-- },
+		"an incarnation that has not come": func(f *wire.Forward) { f.Life++ },
+		"who has not greeted":              func(f *wire.Forward) { f.From = "nobody" },
+		"another incarnation's token":      func(f *wire.Forward) { f.To++ },
 	} {
 		if got := write(change); got != wire.ForwardLate {
 			t.Errorf("%s: outcome %d", what, got)
@@ -81,7 +80,7 @@ func TestALateForwardIsRefused(t *testing.T) {
 		t.Errorf("in time: outcome %d", got)
 	}
 	if _, err := greet(4); ashlar.KindOf(err) != ashlar.Stale {
-		t.Errorf("a greeting of a former life: %v", err)
+		t.Errorf("a greeting of an earlier incarnation: %v", err)
 	}
 }
 
@@ -98,12 +97,12 @@ func TestAWriteOfADeadGatewayDoesNotLandOnWhatWasWrittenSince(t *testing.T) {
 	write := []byte{0x2a, 0, 0, 0, 0, 3, 0, 0, 1, 0}
 	block := func(v byte) []byte { return bytes.Repeat([]byte{v}, 512) }
 	do(t, c, 1, 0, block(0), write...)
-	var pass wire.GatewayPass
-	if err := m.Ask(t.Context(), g.conf.Addr, &wire.GreetGateway{From: "dead", Life: 5, Port: 9}, &pass); err != nil {
+	var token wire.GatewayPass
+	if err := m.Ask(t.Context(), g.conf.Addr, &wire.GreetGateway{From: "dead", Life: 5, Port: 9}, &token); err != nil {
 		t.Fatal(err)
 	}
 	late := &wire.Forward{
-		From: "dead", Life: 5, To: pass.Life, Pass: pass.Pass, Since: pass.Moment, ID: 1, Action: uint8(scsi.Execute), Target: disk1,
+		From: "dead", Life: 5, To: token.Life, Pass: token.Pass, Since: token.Moment, ID: 1, Action: uint8(scsi.Execute), Target: disk1,
 		Initiator: "iqn.2026-01.me,i,0x000000000000", Port: 9, Revision: scsi.AnyRevision, CDB: write, Data: block(1),
 	}
 	for id := range g.now.Load().guide.Load().units {
@@ -126,8 +125,8 @@ func TestAWriteOfADeadGatewayDoesNotLandOnWhatWasWrittenSince(t *testing.T) {
 	}
 }
 
-// Who writes to the same blocks by turns through two gateways is asked, and served.
-func TestWritesByTurnsThroughTwoGatewaysAreAllDone(t *testing.T) {
+// An initiator that alternately writes the same blocks through two gateways is asked, and served.
+func TestAlternatingWritesThroughTwoGatewaysAreAllDone(t *testing.T) {
 	t.Parallel()
 	_, _, c := two(t)
 	for i := range 20 {
@@ -141,15 +140,15 @@ func TestWritesByTurnsThroughTwoGatewaysAreAllDone(t *testing.T) {
 	}
 }
 
-// A greeting of a new life is answered when nothing of the one before runs any more, and what
-// that held is given up, also the second one, when the first took too long.
-func TestANewLifeWaitsForTheEndOfTheLast(t *testing.T) {
+// The greeting of a new incarnation is answered when the commands of the previous one have ended and its reservations
+// are released. That also holds for a second greeting after the first has timed out.
+func TestANewIncarnationWaitsForTheEndOfTheLast(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var g guests
+		var g senders
 		var begun, answered atomic.Int32
-		greet := func(life uint64, hold <-chan struct{}) {
-			err := g.greet("a", life, func() {
+		greet := func(incarnation uint64, hold <-chan struct{}) {
+			err := g.greet("a", incarnation, func() {
 				<-hold
 				begun.Add(1)
 			})
@@ -176,23 +175,23 @@ func TestANewLifeWaitsForTheEndOfTheLast(t *testing.T) {
 		go greet(2, hold)
 		synctest.Wait()
 		if answered.Load() > 0 {
-			t.Error("a greeting did not wait for a command of the former life")
+			t.Error("a greeting did not wait for a command of the earlier incarnation")
 		}
 		leave()
 		synctest.Wait()
 		if answered.Load() > 0 {
-			t.Error("a greeting did not wait until the life had begun")
+			t.Error("a greeting did not wait until the incarnation had begun")
 		}
 		close(hold)
 		synctest.Wait()
 		if a, b := answered.Load(), begun.Load(); a != 2 || b != 2 {
-			t.Errorf("%d greetings answered, %d lives begun, want 2 and 2", a, b)
+			t.Errorf("%d greetings answered, %d incarnations begun, want 2 and 2", a, b)
 		}
 		if _, _, ok := g.enter(t.Context(), &wire.Forward{From: "a", Life: 1}); ok {
-			t.Error("the former life may enter")
+			t.Error("the earlier incarnation may enter")
 		}
 		if err := g.greet("a", 1, func() {}); err == nil {
-			t.Error("the former life is greeted")
+			t.Error("the earlier incarnation is greeted")
 		}
 	})
 }
@@ -238,14 +237,14 @@ func TestAnImageThatIsWantedFollowsNobody(t *testing.T) {
 	s.mu.Unlock()
 	for _, wanted := range []string{fmt.Sprintf("n%d", owner+1), ""} {
 		var log bytes.Buffer
-		i := &image{s: &serving{conf: s.conf, fleet: s.fleet, docs: s.docs}, uuid: fmt.Sprintf("%p", w.images["default/a"])}
+		i := &image{s: &serving{conf: s.conf, view: s.view, docs: s.docs}, uuid: fmt.Sprintf("%p", w.images["default/a"])}
 		i.s.conf.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		i.own.Store(own)
 		err := state.ChangeImageOwner(t.Context(), w, i.uuid, func(o *state.ImageOwner) { o.Wanted = wanted })
 		if err != nil {
 			t.Fatal(err)
 		}
-		other := s.fleet.others()[0].Port
+		other := s.view.others()[0].Port
 		i.used = use{counts: map[uint16]int{other: followLeast}, port: other, inRow: followWindows - 1}
 		i.follow(t.Context())
 		owners, _, err := state.ImageOwners(t.Context(), w)

@@ -10,12 +10,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-// Host tells other processes of the machine when they may read.
-type Host struct {
-	page  page
-	file  *os.File
-	token Token
-	life  *life
+// Server tells the other processes of the machine when they may read.
+type Server struct {
+	page     page
+	file     *os.File
+	token    Token
+	liveness *livenessThread
 
 	mu     sync.Mutex
 	free   []int
@@ -29,8 +29,8 @@ type Token [16]byte
 // (coredump_wait in fs/coredump.c).
 var errCore = errors.New("direct reads of chunk files are disabled, because the process is configured to dump core on a crash (GOTRACEBACK)")
 
-// NewHost makes a page.
-func NewHost() (*Host, error) {
+// NewServer creates a page.
+func NewServer() (*Server, error) {
 	if os.Getenv("GOTRACEBACK") == "crash" {
 		return nil, errCore
 	}
@@ -38,7 +38,7 @@ func NewHost() (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{file: f}
+	h := &Server{file: f}
 	if err := h.make(); err != nil {
 		h.file.Close()
 		return nil, err
@@ -46,72 +46,72 @@ func NewHost() (*Host, error) {
 	return h, nil
 }
 
-func (h *Host) make() error {
-	if err := h.file.Truncate(pageSize); err != nil {
+func (srv *Server) make() error {
+	if err := srv.file.Truncate(pageSize); err != nil {
 		return err
 	}
-	if _, err := rand.Read(h.token[:]); err != nil {
+	if _, err := rand.Read(srv.token[:]); err != nil {
 		return err
 	}
 	var err error
-	if h.page, err = mapPage(h.file, true); err != nil {
+	if srv.page, err = mapPage(srv.file, true); err != nil {
 		return err
 	}
-	if h.life, err = live(h.page); err != nil {
+	if srv.liveness, err = startLivenessThread(srv.page); err != nil {
 		return err
 	}
 	for k := SlotsMax - 1; k >= 0; k-- {
-		h.free = append(h.free, k)
+		srv.free = append(srv.free, k)
 	}
-	h.page.word(wordToken).Store(binary.NativeEndian.Uint64(h.token[:]))
-	h.page.word(wordToken + 1).Store(binary.NativeEndian.Uint64(h.token[8:]))
-	h.page.word(wordMagic).Store(magic)
+	srv.page.word(wordToken).Store(binary.NativeEndian.Uint64(srv.token[:]))
+	srv.page.word(wordToken + 1).Store(binary.NativeEndian.Uint64(srv.token[8:]))
+	srv.page.word(wordMagic).Store(magic)
 	return nil
 }
 
 // Close ends all reading. The memory stays: somebody may be about to look at it.
-func (h *Host) Close() {
-	h.page.word(wordUntil).Store(0)
-	h.life.end()
-	h.file.Close()
+func (srv *Server) Close() {
+	srv.page.word(wordUntil).Store(0)
+	srv.liveness.end()
+	srv.file.Close()
 }
 
 // Page is the descriptor of the page, and how others know it.
-func (h *Host) Page() (fd int, t Token) { return int(h.file.Fd()), h.token }
+func (srv *Server) Page() (fd int, t Token) { return int(srv.file.Fd()), srv.token }
 
-// Renew tells until when the host answers.
-func (h *Host) Renew(until clock.Time) { h.page.word(wordUntil).Store(uint64(until)) }
+// Renew publishes the end of the server's lease.
+func (srv *Server) Renew(until clock.Time) { srv.page.word(wordUntil).Store(uint64(until)) }
 
-// Fence has every guest ask again: some session was lost.
-func (h *Host) Fence() { h.page.word(wordFences).Add(1) }
+// Fence makes every reader ask for a new permit, because a session has expired.
+func (srv *Server) Fence() { srv.page.word(wordFences).Add(1) }
 
-// Fences is what a guest is told to find there.
-func (h *Host) Fences() uint64 { return h.page.word(wordFences).Load() }
+// Fences returns the count of fences, which a permit must match.
+func (srv *Server) Fences() uint64 { return srv.page.word(wordFences).Load() }
 
 // next returns a number that was not before. mu must be held.
-func (h *Host) next() uint64 {
-	h.number++
-	return h.number
+func (srv *Server) next() uint64 {
+	srv.number++
+	return srv.number
 }
 
 // Slot tells when the files of one placement group may be read.
 type Slot struct {
-	h      *Host
+	server *Server
 	k      int
 	isOpen bool // of who calls Set
 	ended  bool // guarded by h.mu
 }
 
 // Slot returns a slot that is closed, nil if there is none left.
-func (h *Host) Slot() *Slot {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.free) == 0 {
+func (srv *Server) Slot() *Slot {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	if len(srv.free) == 0 {
 		return nil
 	}
-	s := &Slot{h: h, k: h.free[len(h.free)-1]}
-	h.free = h.free[:len(h.free)-1]
-	h.page.slot(s.k, slotFiles).Store(h.next())
+	s := &Slot{server: srv, k: srv.free[len(srv.free)-1]}
+	srv.free = srv.free[:len(srv.free)-1]
+	srv.page.slot(s.k, slotFiles).Store(srv.next())
 	return s
 }
 
@@ -119,7 +119,7 @@ func (h *Host) Slot() *Slot {
 func (s *Slot) Index() uint32 { return uint32(s.k) }
 
 // Files is the number of the last change of the files that was no write of data.
-func (s *Slot) Files() uint64 { return s.h.page.slot(s.k, slotFiles).Load() }
+func (s *Slot) Files() uint64 { return s.server.page.slot(s.k, slotFiles).Load() }
 
 // Set opens or closes the slot, one call at a time. changed says that files may be others than
 // before, or show something else than their data.
@@ -127,7 +127,7 @@ func (s *Slot) Set(open, changed bool) {
 	if s == nil || open == s.isOpen && !changed {
 		return
 	}
-	h := s.h
+	h := s.server
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.ended {
@@ -150,7 +150,7 @@ func (s *Slot) End() {
 	if s == nil {
 		return
 	}
-	h := s.h
+	h := s.server
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.ended {

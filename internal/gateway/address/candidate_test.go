@@ -55,7 +55,7 @@ func (c *fakeCluster) LeaseLeft() time.Duration {
 }
 
 func (c *fakeCluster) Lock(ctx context.Context, _ string) (Lock, error) {
-	clock.Sleep(ctx, clock.Real, time.Millisecond) // the gateway's own document is written meanwhile
+	clock.Sleep(ctx, clock.Real, time.Millisecond) // the gateway writes its own record meanwhile
 	c.grants.Add(1)
 	l := fakeLock{c, make(chan struct{})}
 	go func() {
@@ -133,13 +133,13 @@ func start(t *testing.T, informed func(*fakeCluster) bool) (*Service, *fakeClust
 	me := []string{"n1"}
 	s := Start(Config{
 		Name: "n1", Cluster: c, Grace: graceTime, Logger: slog.New(slog.DiscardHandler), Machine: m,
-		Gateways: func() (willing, settled []string, ok bool) { return me, me, informed(c) },
+		Gateways: func() (willing, stable []string, ok bool) { return me, me, informed(c) },
 	})
 	return s, c, m
 }
 
-// A gateway that restarts its services gets the lock while it does not know the other gateways.
-// It gives the lock back, and must try again although no document changes.
+// A gateway that restarts its services gets the lock while it does not know the other gateways. It gives the lock back,
+// and must try again although no record changes.
 func TestAnAddressIsTakenOnceTheGatewaysAreKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		known := time.Now().Add(5 * time.Second)
@@ -154,7 +154,7 @@ func TestAnAddressIsTakenOnceTheGatewaysAreKnown(t *testing.T) {
 	})
 }
 
-// An address that nobody gives up is gone when the masters take its gateway for lost.
+// An address that is not released is gone when the masters expire its gateway's session.
 func TestAnAddressIsGoneBeforeAnotherMayHaveIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c, m := begin(t)
@@ -187,8 +187,8 @@ func TestAnAddressThatIsAddedLateIsRemovedAtOnce(t *testing.T) {
 		c, m := new(fakeCluster), &fakeMachine{sleep: time.Minute}
 		c.cut = time.Now()
 		s := &Service{conf: Config{Grace: graceTime}, machine: m}
-		k := keeper{seat: &seat{Service: s}, lock: fakeLock{fakeCluster: c}}
-		if added, err := k.extend(); added || err != nil || m.drops != 1 || !m.there().IsZero() {
+		r := renewer{candidate: &candidate{Service: s}, lock: fakeLock{fakeCluster: c}}
+		if added, err := r.extend(); added || err != nil || m.drops != 1 || !m.there().IsZero() {
 			t.Errorf("added %v, %v; it is there until %v", added, err, m.there())
 		}
 	})
@@ -201,15 +201,15 @@ func TestAGatewaySaysWhyItsAddressExpired(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, c, m := begin(t)
-				lapses := func() map[netip.Addr]state.AddressLapse {
+				expiries := func() map[netip.Addr]state.AddressLapse {
 					nodes, err := state.AddressNodes(t.Context(), c)
 					if err != nil {
 						t.Fatal(err)
 					}
 					return nodes["n1"].Lapsed
 				}
-				if clock.Sleep(t.Context(), clock.Real, time.Minute); len(lapses()) > 0 {
-					t.Fatalf("a gateway that is never late reports %v", lapses())
+				if clock.Sleep(t.Context(), clock.Real, time.Minute); len(expiries()) > 0 {
+					t.Fatalf("a gateway that is never late reports %v", expiries())
 				}
 				m.mu.Lock()
 				m.sleep = x.stall
@@ -222,7 +222,7 @@ func TestAGatewaySaysWhyItsAddressExpired(t *testing.T) {
 				c.cut = time.Time{}
 				c.mu.Unlock()
 				clock.Sleep(t.Context(), clock.Real, time.Minute)
-				got := lapses()[netip.MustParseAddr("192.0.2.1")]
+				got := expiries()[netip.MustParseAddr("192.0.2.1")]
 				if got.Turn != 1 || (time.Duration(got.Stalled)*time.Millisecond).Round(time.Second) != x.stall {
 					t.Errorf("the gateway reports %+v", got)
 				}

@@ -18,25 +18,25 @@ func reader(t *testing.T, c *iscsitest.Conn) func() *iscsitest.Result {
 	}
 }
 
-// awaitBeside returns when a gateway reads the image without its owner.
-func awaitBeside(t *testing.T, m *member, read func() *iscsitest.Result) {
+// awaitDelegatedRead returns when a gateway reads the image under a delegation.
+func awaitDelegatedRead(t *testing.T, m *member, read func() *iscsitest.Result) {
 	t.Helper()
-	poll(t, "it is read beside the owner", func() bool {
-		was := m.beside.Load()
+	poll(t, "it is read under a delegation", func() bool {
+		was := m.delegatedReads.Load()
 		r := read()
-		return r.Status == 0 && m.beside.Load() > was
+		return r.Status == 0 && m.delegatedReads.Load() > was
 	})
 }
 
 // What is answered by one path is there by the other, though that does not ask the owner.
-func TestAGatewayReadsBesideTheOwner(t *testing.T) {
+func TestAGatewayReadsUnderADelegation(t *testing.T) {
 	t.Parallel()
 	w, members, c := two(t)
 	owner := w.owner(t)
 	other := 1 - owner
 	read := reader(t, c[other])
-	awaitBeside(t, members[other], read)
-	was := members[other].beside.Load()
+	awaitDelegatedRead(t, members[other], read)
+	was := members[other].delegatedReads.Load()
 	for n := range 200 {
 		block := bytes.Repeat([]byte{byte(n)}, 512)
 		if r := do(t, c[owner], 1, 0, block, 0x2a, 0, 0, 0, 0, 0, 0, 0, 1, 0); r.Status != 0 {
@@ -46,7 +46,7 @@ func TestAGatewayReadsBesideTheOwner(t *testing.T) {
 			t.Fatalf("after write %d the other reads status %d, %x", n, r.Status, r.In[:1])
 		}
 	}
-	if n := members[other].beside.Load() - was; n < 100 {
+	if n := members[other].delegatedReads.Load() - was; n < 100 {
 		t.Errorf("%d of 200 reads were done without the owner", n)
 	}
 	image := func(i int) *image {
@@ -63,20 +63,20 @@ func TestAGatewayReadsBesideTheOwner(t *testing.T) {
 		u := &image(owner).used
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		return u.counts[members[other].gateway.Load().now.Load().fleet.port] > 20
+		return u.counts[members[other].gateway.Load().now.Load().view.port] > 20
 	})
 }
 
 // A reservation holds for every read that comes after it was answered, however the
 // gateways can reach each other.
-func TestAReservationStopsReadsBesideTheOwner(t *testing.T) {
+func TestAReservationRecallsReadDelegations(t *testing.T) {
 	t.Parallel()
 	w, members, c := two(t)
 	owner := w.owner(t)
 	other := 1 - owner
 	for _, cut := range []bool{false, true} {
 		read := reader(t, c[other])
-		awaitBeside(t, members[other], read)
+		awaitDelegatedRead(t, members[other], read)
 		members[owner].cut.Store(cut) // it can not tell the other, which still can ask
 		var reserved atomic.Bool
 		ended := make(chan int)
@@ -99,7 +99,7 @@ func TestAReservationStopsReadsBesideTheOwner(t *testing.T) {
 			t.Fatalf("reserve: %+v", r)
 		}
 		reserved.Store(true)
-		if took := time.Since(began); cut && took < besideMax/2 {
+		if took := time.Since(began); cut && took < delegationTerm/2 {
 			t.Errorf("it waited %v for who was not told", took)
 		}
 		if <-ended == 0 {
@@ -122,7 +122,7 @@ func TestTheNextOwnerStopsThoseWhomTheLastHasLet(t *testing.T) {
 	owner := w.owner(t)
 	for i := range all {
 		if i != owner {
-			awaitBeside(t, all[i], reader(t, conns[i]))
+			awaitDelegatedRead(t, all[i], reader(t, conns[i]))
 		}
 	}
 	all[owner].fence()
@@ -144,19 +144,19 @@ func TestWhatHasLimitsIsReadByItsOwnerOnly(t *testing.T) {
 	owner := w.owner(t)
 	other := 1 - owner
 	read := reader(t, c[other])
-	awaitBeside(t, members[other], read)
+	awaitDelegatedRead(t, members[other], read)
 	w.change(t, edit(func(x *admin.Target) error {
 		x.LUNs[0].Limits = admin.IOLimits{IOPS: 1e6}
 		return nil
 	}))
 	poll(t, "it is not read any more", func() bool {
-		was := members[other].beside.Load()
+		was := members[other].delegatedReads.Load()
 		for range 10 {
 			if r := read(); r.Status != 0 {
 				t.Fatalf("%+v", r)
 			}
 		}
-		return members[other].beside.Load() == was
+		return members[other].delegatedReads.Load() == was
 	})
 }
 
@@ -166,20 +166,20 @@ func TestTheOwnerReadsWhatOthersDoNotReach(t *testing.T) {
 	w, members, c := two(t)
 	other := 1 - w.owner(t)
 	read := reader(t, c[other])
-	awaitBeside(t, members[other], read)
+	awaitDelegatedRead(t, members[other], read)
 	members[other].far.Store(true)
 	began := time.Now()
-	awaitBeside(t, members[other], read) // it is tried once
-	if took := time.Since(began); took > 2*besideMax {
+	awaitDelegatedRead(t, members[other], read) // it is tried once
+	if took := time.Since(began); took > 2*delegationTerm {
 		t.Errorf("it took %v", took)
 	}
-	was := members[other].beside.Load()
+	was := members[other].delegatedReads.Load()
 	for range 100 {
 		if r := read(); r.Status != 0 {
 			t.Fatalf("%+v", r)
 		}
 	}
-	if members[other].beside.Load() != was {
+	if members[other].delegatedReads.Load() != was {
 		t.Error("it is tried again and again")
 	}
 }
