@@ -44,27 +44,25 @@ reasons.
 		Example: `  ashlar address list
   ashlar address list -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				all, err := address.List(c.Context(), a)
-				if err != nil {
-					return err
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			all, err := address.List(ctx, a)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, all)
+			}
+			t := table.New("address", "interface", "gateway", "since", "connections", "pool", "failback", "why")
+			for _, s := range all {
+				since := ""
+				if s.Since != nil {
+					since = s.Since.Local().Format(time.DateTime)
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, all)
-				}
-				t := table.New("address", "interface", "gateway", "since", "connections", "pool", "failback", "why")
-				for _, s := range all {
-					since := ""
-					if s.Since != nil {
-						since = s.Since.Local().Format(time.DateTime)
-					}
-					t.Add(s.Address, s.Interface, table.Ref(table.Gateway, s.Gateway), since, s.Connections, s.Pool, !s.NoFailback, s.Why)
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+				t.Add(s.Address, s.Interface, table.Ref(table.Gateway, s.Gateway), since, s.Connections, s.Pool, !s.NoFailback, s.Why)
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 
@@ -111,9 +109,7 @@ not check whether another machine is using it.
 	}
 	inv.AddCreateFlags(c, given, schema.Addresses.Fields)
 	inv.CompleteFlag(c, "pool", CompleteAddressPools(inv))
-	inv.CompleteFlag(c, "home", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return gatewayNames(c.Context(), inv), cobra.ShellCompDirectiveNoFileComp
-	})
+	inv.CompleteFlag(c, "home", inv.Complete(gatewayNames))
 	return c
 }
 
@@ -155,11 +151,7 @@ func awaitAddress(ctx context.Context, inv *command.Invocation, s *admin.Conn, a
 	if err != nil {
 		return err
 	}
-	if inv.JSON {
-		return command.PrintJSON(inv.Out, a)
-	}
-	inv.Sayf("%s is on gateway %s", addr, a.Gateway)
-	return nil
+	return inv.PrintResult(a, "%s is on gateway %s", addr, a.Gateway)
 }
 
 func newAddressMoveCmd(inv *command.Invocation) *cobra.Command {
@@ -255,48 +247,35 @@ func removeAddress(ctx context.Context, s *client.Client, addr netip.Addr) error
 
 // CompleteAddresses offers floating addresses, then gateways.
 func CompleteAddresses(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
+	return func(c *cobra.Command, a []string, word string) ([]string, cobra.ShellCompDirective) {
 		if len(a) > 0 && c.Name() == "move" {
-			return gatewayNames(c.Context(), inv), cobra.ShellCompDirectiveNoFileComp
+			return inv.Complete(gatewayNames)(c, a, word)
 		}
-		return offerOfAddresses(inv, c, func(a *admin.Address) string { return a.Net.Addr().String() })
+		return completeFromAddresses(inv, func(a *admin.Address) string { return a.Net.Addr().String() })(c, a, word)
 	}
 }
 
 // CompleteAddressPools offers the names of the address pools.
 func CompleteAddressPools(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return offerOfAddresses(inv, c, func(a *admin.Address) string { return a.Pool })
-	}
+	return completeFromAddresses(inv, func(a *admin.Address) string { return a.Pool })
 }
 
-func offerOfAddresses(inv *command.Invocation, c *cobra.Command, word func(*admin.Address) string) ([]string, cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-	defer cancel()
-	var out []string
-	_ = inv.Admin(func(a *admin.Conn) error { // without an answer there is nothing to offer
-		all, err := address.ReadTable(ctx, a)
-		if err == nil {
-			for _, o := range all.List {
-				if w := word(&o); w != "" && !slices.Contains(out, w) {
-					out = append(out, w)
-				}
+func completeFromAddresses(inv *command.Invocation, word func(*admin.Address) string) cobra.CompletionFunc {
+	return inv.Complete(func(ctx context.Context, a *admin.Conn) (words []string, _ error) {
+		all, _, err := admin.ReadAddresses(ctx, a)
+		for i := range all {
+			if w := word(&all[i]); w != "" && !slices.Contains(words, w) {
+				words = append(words, w)
 			}
 		}
-		return err
+		return words, err
 	})
-	return out, cobra.ShellCompDirectiveNoFileComp
 }
 
-func gatewayNames(ctx context.Context, inv *command.Invocation) (out []string) {
-	ctx, cancel := context.WithTimeout(ctx, command.CompleteTimeout)
-	defer cancel()
-	_ = inv.Admin(func(a *admin.Conn) error { // likewise
-		all, err := admin.Gateways(ctx, a)
-		for _, o := range all {
-			out = append(out, o.Name)
-		}
-		return err
-	})
-	return out
+func gatewayNames(ctx context.Context, a *admin.Conn) (names []string, _ error) {
+	all, err := admin.Gateways(ctx, a)
+	for _, g := range all {
+		names = append(names, g.Name)
+	}
+	return names, err
 }

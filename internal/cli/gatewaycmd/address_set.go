@@ -38,11 +38,7 @@ pool.
 						return AddressHint(err)
 					}
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, now)
-				}
-				inv.Sayf("changed: %s", joinAddrs(all))
-				return nil
+				return inv.PrintResult(now, "changed: %s", joinAddrs(all))
 			})
 		},
 	}

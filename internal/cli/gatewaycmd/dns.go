@@ -175,23 +175,21 @@ addresses that answer queries. Your own DNS must delegate the name to them.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar dns list\n  ashlar dns list -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				all, _, err := admin.ReadZones(c.Context(), a)
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, all)
-				}
-				t := table.New("name", "at", "pool", "policy", "ttl")
-				for _, z := range all {
-					t.Add(z.Name, joinAddrs(z.Servers), cmp.Or(z.Pool, "(all)"), z.Policy, time.Duration(z.TTL)*time.Second)
-				}
-				inv.PrintTable(t)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			all, _, err := admin.ReadZones(ctx, a)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, all)
+			}
+			t := table.New("name", "at", "pool", "policy", "ttl")
+			for _, z := range all {
+				t.Add(z.Name, joinAddrs(z.Servers), cmp.Or(z.Pool, "(all)"), z.Policy, time.Duration(z.TTL)*time.Second)
+			}
+			inv.PrintTable(t)
+			return nil
+		}),
 	}
 }
 
@@ -225,28 +223,19 @@ that have already resolved the name keep working.
 				if err := admin.RemoveZone(c.Context(), s, name); err != nil {
 					return err
 				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, z)
-				}
-				inv.Sayf("removed %s", name)
-				return nil
+				return inv.PrintResult(z, "removed %s", name)
 			})
 		},
 	}
 }
 
-// CompleteZones offers the names that are answered for.
+// CompleteZones offers the DNS names that the gateways serve.
 func CompleteZones(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, _ []string, _ string) (out []string, _ cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-		defer cancel()
-		_ = inv.Admin(func(a *admin.Conn) error { // without an answer there is nothing to offer
-			all, _, err := admin.ReadZones(ctx, a)
-			for _, z := range all {
-				out = append(out, z.Name)
-			}
-			return err
-		})
-		return out, cobra.ShellCompDirectiveNoFileComp
-	}
+	return inv.Complete(func(ctx context.Context, a *admin.Conn) (names []string, _ error) {
+		all, _, err := admin.ReadZones(ctx, a)
+		for _, z := range all {
+			names = append(names, z.Name)
+		}
+		return names, err
+	})
 }

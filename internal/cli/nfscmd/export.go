@@ -306,11 +306,7 @@ rule or an outer export would then give the clients more access.
   ashlar export remove main:/projects --to 10.0.0.9`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteExports(inv),
 		RunE: func(c *cobra.Command, a []string) error {
-			text, err := inv.Locate(a[0], command.DirectoryUsage)
-			if err != nil {
-				return err
-			}
-			r, err := command.NeedVolumePath(text)
+			r, err := command.LocateDirectory(inv, a[0])
 			if err != nil {
 				return err
 			}
@@ -324,7 +320,7 @@ rule or an outer export would then give the clients more access.
 					return cmderr.Hintf(err, "run `ashlar export list` to see the exports")
 				}
 				if err == nil {
-					inv.Sayf("%s is no longer exported%s", text, toWhom(to))
+					inv.Sayf("%s is no longer exported%s", r.Text, toWhom(to))
 				}
 				return err
 			})

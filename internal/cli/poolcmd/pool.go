@@ -54,15 +54,13 @@ disk space that the tier saves, and the data that is due for encoding.
 		Example: `  ashlar pool list
   ashlar pool list -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *report.Status) error {
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, st.Pools)
-				}
-				PrintPools(inv, st.Pools, st.Tiers)
-				return nil
-			})
-		},
+		RunE: inv.RunStatus(func(st *report.Status) error {
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, st.Pools)
+			}
+			PrintPools(inv, st.Pools, st.Tiers)
+			return nil
+		}),
 	}
 }
 
@@ -264,23 +262,21 @@ deleted volumes that use no other pool. Without --force, it lists them.
 		Example: `  ashlar pool delete scratch
   ashlar volume delete tmp --force && ashlar pool delete scratch --force`,
 		Args: command.Args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(conn *admin.Conn) (err error) {
-				var erased []string
-				if force {
-					erased, err = conn.DeletePoolAndTrash(c.Context(), a[0])
-				} else {
-					err = conn.DeletePool(c.Context(), a[0])
-				}
-				if len(erased) > 0 {
-					inv.Sayf("erased from the trash: %s", strings.Join(erased, ", "))
-				}
-				if err == nil {
-					inv.Sayf("deleted pool %s", a[0])
-				}
-				return err
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, a []string) (err error) {
+			var erased []string
+			if force {
+				erased, err = conn.DeletePoolAndTrash(ctx, a[0])
+			} else {
+				err = conn.DeletePool(ctx, a[0])
+			}
+			if len(erased) > 0 {
+				inv.Sayf("erased from the trash: %s", strings.Join(erased, ", "))
+			}
+			if err == nil {
+				inv.Sayf("deleted pool %s", a[0])
+			}
+			return err
+		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "permanently erase the pool's deleted volumes and images")
 	return c

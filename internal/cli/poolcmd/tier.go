@@ -67,9 +67,9 @@ The command also cancels an unfinished "ashlar tier off".
   ashlar tier set default --code 4+2 --labels hdd --after 1d --compress
   ashlar tier set default --after 7d --compress=false`,
 		Args: command.Args(1, 1), ValidArgsFunction: inv.CompleteFirstFromStatus(PoolNames),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(conn *admin.Conn) error { return runTierSet(c.Context(), inv, conn, a[0], given, force) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, a []string) error {
+			return runTierSet(ctx, inv, conn, a[0], given, force)
+		}),
 	}
 	inv.AddSetFlags(c, given, schema.Tiers.Fields)
 	c.Flags().BoolVar(&force, "force", false, "allow a change after which idle data survives fewer failures")

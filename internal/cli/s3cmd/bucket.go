@@ -45,19 +45,17 @@ through the S3 API, OWNER shows the name of the S3 key that created it.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar bucket list\n  ashlar bucket list -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				all, err := a.Buckets(c.Context())
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, all)
-				}
-				PrintBuckets(inv, all)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			all, err := a.Buckets(ctx)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, all)
+			}
+			PrintBuckets(inv, all)
+			return nil
+		}),
 	}
 }
 
@@ -114,9 +112,9 @@ key's path, such as a//b. They are visible only over S3.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 		Example: "  ashlar bucket info backups\n  ashlar bucket info backups -json",
 		Args:    command.Args(1, 1), ValidArgsFunction: CompleteBuckets(inv),
-		RunE: func(c *cobra.Command, names []string) error {
-			return inv.Admin(func(a *admin.Conn) error { return runBucketInfo(c.Context(), inv, a, names[0]) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, names []string) error {
+			return runBucketInfo(ctx, inv, a, names[0])
+		}),
 	}
 }
 
@@ -220,16 +218,11 @@ func AwaitGateways(ctx context.Context, inv *command.Invocation, a *admin.Conn) 
 
 // CompleteBuckets offers the names of the buckets.
 func CompleteBuckets(inv *command.Invocation) cobra.CompletionFunc {
-	return func(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-		_ = inv.Admin(func(a *admin.Conn) error { // nothing is offered then
-			ctx, cancel := context.WithTimeout(c.Context(), command.CompleteTimeout)
-			defer cancel()
-			all, _, err := admin.ReadBuckets(ctx, a)
-			for i := range all {
-				names = append(names, all[i].Name)
-			}
-			return err
-		})
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
+	return inv.Complete(func(ctx context.Context, a *admin.Conn) (names []string, _ error) {
+		all, _, err := admin.ReadBuckets(ctx, a)
+		for i := range all {
+			names = append(names, all[i].Name)
+		}
+		return names, err
+	})
 }

@@ -195,9 +195,9 @@ for the old bucket have no access to the new one.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.NotFound, exit.Unavailable),
 		Example: "  ashlar bucket remove photos\n  ashlar bucket remove backups --force",
 		Args:    command.Args(1, 1), ValidArgsFunction: CompleteBuckets(inv),
-		RunE: func(c *cobra.Command, names []string) error {
-			return inv.Admin(func(a *admin.Conn) error { return runBucketRemove(c.Context(), inv, a, names[0], force) })
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, names []string) error {
+			return runBucketRemove(ctx, inv, a, names[0], force)
+		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "delete old versions, delete markers, unfinished uploads and unmapped objects")
 	return c

@@ -141,9 +141,5 @@ func runBucketSet(ctx context.Context, inv *command.Invocation, a *admin.Conn, n
 		return err
 	}
 	warnOfPrivateACL(inv, &b.Bucket)
-	if inv.JSON {
-		return command.PrintJSON(inv.Out, b)
-	}
-	inv.Sayf("changed bucket %s: versioning %s; object lock %s; access by %s", name, b.Versioning, objectLockText(b), bucketAccess(b))
-	return nil
+	return inv.PrintResult(b, "changed bucket %s: versioning %s; object lock %s; access by %s", name, b.Versioning, objectLockText(b), bucketAccess(b))
 }

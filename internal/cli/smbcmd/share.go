@@ -219,19 +219,17 @@ in the OPTIONS column, as the smb.conf parameters that they set.
 ` + exit.Help(exit.OK, exit.Failed, exit.Usage, exit.Unavailable),
 		Example: "  ashlar share list\n  ashlar share list -json",
 		Args:    command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.Admin(func(a *admin.Conn) error {
-				all, err := admin.ReadShares(c.Context(), a)
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, all)
-				}
-				printShares(inv, all)
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, a *admin.Conn, _ []string) error {
+			all, err := admin.ReadShares(ctx, a)
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, all)
+			}
+			printShares(inv, all)
+			return nil
+		}),
 	}
 }
 
@@ -266,19 +264,17 @@ func newShareRemoveCmd(inv *command.Invocation) *cobra.Command {
 		Example:           "  ashlar share remove projects\n  ashlar share remove 'Old Scans'",
 		Args:              command.Args(1, 1),
 		ValidArgsFunction: Complete(inv, ShareNames),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(s *admin.Conn) error {
-				err := admin.RemoveShare(c.Context(), s, a[0])
-				if errors.Is(err, ashlar.NotExist) {
-					return cmderr.Hintf(err, "run `ashlar share list` to see the shares")
-				}
-				if err != nil {
-					return err
-				}
-				inv.Sayf("removed share %s", a[0])
-				return smbInForce(c.Context(), inv)
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, s *admin.Conn, a []string) error {
+			err := admin.RemoveShare(ctx, s, a[0])
+			if errors.Is(err, ashlar.NotExist) {
+				return cmderr.Hintf(err, "run `ashlar share list` to see the shares")
+			}
+			if err != nil {
+				return err
+			}
+			inv.Sayf("removed share %s", a[0])
+			return smbInForce(ctx, inv)
+		}),
 	}
 }
 

@@ -57,15 +57,13 @@ for new files. "ashlar volume create --help" explains these settings.
 		Example: `  ashlar volume list
   ashlar volume list -json`,
 		Args: command.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return inv.WithStatus(c.Context(), func(st *report.Status) error {
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, st.Volumes)
-				}
-				PrintVolumes(inv, st.Volumes)
-				return nil
-			})
-		},
+		RunE: inv.RunStatus(func(st *report.Status) error {
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, st.Volumes)
+			}
+			PrintVolumes(inv, st.Volumes)
+			return nil
+		}),
 	}
 }
 
@@ -88,19 +86,17 @@ func newVolumeInfoCmd(inv *command.Invocation) *cobra.Command {
 		Example: `  ashlar volume info main
   ashlar volume info main -json`,
 		Args: command.Args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(conn *admin.Conn) error {
-				v, err := conn.Volume(c.Context(), a[0])
-				if err != nil {
-					return err
-				}
-				if inv.JSON {
-					return command.PrintJSON(inv.Out, v)
-				}
-				PrintVolumes(inv, []report.VolumeStatus{v})
-				return nil
-			})
-		},
+		RunE: inv.RunAdmin(func(ctx context.Context, conn *admin.Conn, a []string) error {
+			v, err := conn.Volume(ctx, a[0])
+			if err != nil {
+				return err
+			}
+			if inv.JSON {
+				return command.PrintJSON(inv.Out, v)
+			}
+			PrintVolumes(inv, []report.VolumeStatus{v})
+			return nil
+		}),
 	}
 }
 
@@ -249,42 +245,40 @@ The space is freed in the background.
 		Example: `  ashlar volume delete tmp
   ashlar volume delete tmp --force`,
 		Args: command.Args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error {
-			return inv.Admin(func(ad *admin.Conn) error {
-				v, _ := ad.Volume(c.Context(), a[0]) // the deletion reports a failure
-				users := volumeUsers(c.Context(), inv, ad, a[0], force)
-				if v.Inodes <= 1 && v.Snapshots == 0 { // otherwise the refusal below names them
-					if err := inv.Confirm(users); err != nil {
-						return err
-					}
-				}
-				err := ad.DeleteVolume(c.Context(), a[0], force)
-				if ashlar.KindOf(err) == ashlar.NotEmpty {
-					what := "all its files"
-					if v.Snapshots > 0 {
-						what = fmt.Sprintf("all its files and snapshots (see `ashlar snapshot list %s`)", a[0])
-					}
-					if what += fmt.Sprintf("; it holds %s", table.Size(v.Bytes).Text); v.Trash.Retention == 0 {
-						what += ", and the deletion is permanent because its trash is off"
-					}
-					list := fmt.Sprintf("`ashlar fs ls %s:/`", a[0])
-					if v.Snapdir == report.SnapdirHidden {
-						list += " (which omits /.snapshots)"
-					}
-					err = cmderr.NeedsForcef(inuse.WithEffects(err, users), "this would delete the volume with %s; list its contents with %s", what, list)
-				}
-				if err != nil {
+		RunE: inv.RunAdmin(func(ctx context.Context, ad *admin.Conn, a []string) error {
+			v, _ := ad.Volume(ctx, a[0]) // the deletion reports a failure
+			users := volumeUsers(ctx, inv, ad, a[0], force)
+			if v.Inodes <= 1 && v.Snapshots == 0 { // otherwise the refusal below names them
+				if err := inv.Confirm(users); err != nil {
 					return err
 				}
-				inv.Sayf("deleted volume %s", a[0])
-				warnOfVolumeNameUsers(c.Context(), inv, ad, a[0])
-				deleted, _ := ad.DeletedVolumes(c.Context()) // the deletion has succeeded even without this note
-				if slices.ContainsFunc(deleted, func(d report.DeletedVolume) bool { return d.ID == v.ID }) {
-					command.SayInTrash(inv, v.Trash, "--volume "+a[0])
+			}
+			err := ad.DeleteVolume(ctx, a[0], force)
+			if ashlar.KindOf(err) == ashlar.NotEmpty {
+				what := "all its files"
+				if v.Snapshots > 0 {
+					what = fmt.Sprintf("all its files and snapshots (see `ashlar snapshot list %s`)", a[0])
 				}
-				return nil
-			})
-		},
+				if what += fmt.Sprintf("; it holds %s", table.Size(v.Bytes).Text); v.Trash.Retention == 0 {
+					what += ", and the deletion is permanent because its trash is off"
+				}
+				list := fmt.Sprintf("`ashlar fs ls %s:/`", a[0])
+				if v.Snapdir == report.SnapdirHidden {
+					list += " (which omits /.snapshots)"
+				}
+				err = cmderr.NeedsForcef(inuse.WithEffects(err, users), "this would delete the volume with %s; list its contents with %s", what, list)
+			}
+			if err != nil {
+				return err
+			}
+			inv.Sayf("deleted volume %s", a[0])
+			warnOfVolumeNameUsers(ctx, inv, ad, a[0])
+			deleted, _ := ad.DeletedVolumes(ctx) // the deletion has succeeded even without this note
+			if slices.ContainsFunc(deleted, func(d report.DeletedVolume) bool { return d.ID == v.ID }) {
+				command.SayInTrash(inv, v.Trash, "--volume "+a[0])
+			}
+			return nil
+		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "also delete all files and snapshots in the volume")
 	return c
