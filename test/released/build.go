@@ -24,6 +24,9 @@ import (
 // Latest is the last commit of the latest release, 0.15.0.
 const Latest = "8fa7ec65"
 
+// ErrNoHistory means that the source tree is not a git checkout, or lacks a commit.
+var ErrNoHistory = errors.New("the repository's history is missing")
+
 // Binary returns the path of a commit's ashlar binary. It builds the binary on first use, and keeps
 // it in ASHLAR_CACHE or ~/.cache/ashlar.
 func Binary(ctx context.Context, commit string) (string, error) {
@@ -63,11 +66,11 @@ func Source(ctx context.Context, commit, dir string) error {
 	git := func(args ...string) []string { return append([]string{"-c", "safe.directory=*"}, args...) }
 	top, err := exec.CommandContext(ctx, "git", git("rev-parse", "--show-toplevel")...).Output()
 	if err != nil {
-		return fmt.Errorf("the source of %s comes from the repository's history, and this is no checkout of git: %w", commit, err)
+		return fmt.Errorf("cannot get commit %s: %w; use a git checkout: %w", commit, ErrNoHistory, err)
 	}
 	root := strings.TrimSpace(string(top))
 	if err := run(ctx, root, "git", git("cat-file", "-e", commit+"^{commit}")...); err != nil {
-		return fmt.Errorf("the released commit %s is not in this checkout; get the whole history with `git fetch --unshallow`: %w", commit, err)
+		return fmt.Errorf("cannot get commit %s: %w; run `git fetch --unshallow`: %w", commit, ErrNoHistory, err)
 	}
 	archive := filepath.Join(dir, "source.tar")
 	if err := run(ctx, root, "git", git("archive", "-o", archive, commit)...); err != nil {

@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// Commands lists the commands of a binary as their help tells them, a line each, and for each
-// its flags and exit statuses.
+// Commands reads the help of a binary. It returns a line for each command, flag and exit status.
 func Commands(ctx context.Context, binary string) ([]string, error) {
 	return commands(ctx, binary, nil)
 }

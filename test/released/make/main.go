@@ -5,7 +5,7 @@
 // It builds the ashlar of that commit from history, fills a small cluster with it, kills
 // all of it while programs write, and packs the directories into
 // test/released/testdata/COMMIT. Then the same binary opens a copy and lists its contents.
-// The command needs root.
+// For the commit [released.Latest], it also lists all commands in testdata/latest. It needs root.
 package main
 
 import (
@@ -57,6 +57,11 @@ func store(ctx context.Context, commit string) error {
 	commands, err := released.Commands(ctx, binary)
 	if err != nil {
 		return err
+	}
+	if commit == released.Latest {
+		if err := os.WriteFile("test/released/testdata/latest/commands.txt", []byte(strings.Join(commands, "\n")+"\n"), 0o644); err != nil {
+			return err
+		}
 	}
 	acked, err := fill(ctx, binary, dir, commands)
 	if err != nil {
