@@ -37,8 +37,8 @@ func TestVersionIsWhatWasBuilt(t *testing.T) {
 
 func TestDocumentsHaveTheReleaseNumber(t *testing.T) {
 	for file, newest := range map[string]*regexp.Regexp{
-		"../../../CHANGELOG.md":               regexp.MustCompile(`(?m)^## (\d+\.\d+\.\d+)`),
-		"../../../docs/operations/upgrade.md": regexp.MustCompile(`(?m)^\| (\d+\.\d+\.\d+) \|`),
+		"../../../CHANGELOG.md":                    regexp.MustCompile(`(?m)^## (\d+\.\d+\.\d+)`),
+		"../../../docs/internals/format/README.md": regexp.MustCompile(`(?m)^\| (\d+\.\d+\.\d+) \|`),
 	} {
 		text, err := os.ReadFile(file)
 		if err != nil {
