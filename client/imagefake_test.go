@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	metasnapshot "github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -192,7 +193,7 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 	m.env.Now = max(m.env.Now+1000, time.Now().UnixNano())
 	tx := namespace.WithSnapshots(&m.mem, func(err error) { panic(err) })
 	r, _, err := meta.Evaluate(tx, &m.env, o)
-	if need := new(*namespace.NeedSnapshot); errors.As(err, need) {
+	if need := new(*metasnapshot.NeedSnapshot); errors.As(err, need) {
 		m.mem.Discard()
 		r, err = m.takeSnapshot(tx, o, *need)
 	}
@@ -208,7 +209,7 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 		m.frozen = true
 		defer func() { m.frozen = false }()
 		if r, _, err = meta.Evaluate(tx, &m.env, o); err == nil {
-			err = namespace.FinishCut(&m.mem, m.env.Now, n.Layer)
+			err = meta.Namespace.FinishCut(&m.mem, m.env.Now, n.Layer)
 		}
 	}
 	m.mem.Commit()
@@ -234,11 +235,11 @@ func (m *mastering) volumeStatus() (wire.Message, error) {
 	return &wire.StatusReply{JSON: b}, errors.Join(err, encodeErr)
 }
 
-func (m *mastering) takeSnapshot(tx key.Tx, o *wire.Operation, need *namespace.NeedSnapshot) (wire.Message, error) {
-	if err := namespace.PrepareSnapshot(tx, m.env.Now, need); err != nil {
+func (m *mastering) takeSnapshot(tx key.Tx, o *wire.Operation, need *metasnapshot.NeedSnapshot) (wire.Message, error) {
+	if err := metasnapshot.Prepare(tx, m.env.Now, need); err != nil {
 		return nil, err
 	}
-	s, err := namespace.BeginSnapshot(tx, m.env.Now, need)
+	s, err := metasnapshot.Begin(tx, m.env.Now, need)
 	if err != nil {
 		return nil, err
 	}

@@ -10,9 +10,11 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -42,7 +44,7 @@ func fillBucket(b *testing.B, store *kv.Store, order []int, writer string) ashla
 	env := &namespace.Env{Opens: metatest.Opens{}, Placer: metatest.Groups(64)}
 	do := func(body wire.Message) wire.Message {
 		env.Now = time.Now().UnixNano()
-		reply, _, _, err := namespace.Evaluate(tx, env, &namespace.Call{Cred: &root, Body: body})
+		reply, _, _, err := meta.Namespace.Evaluate(tx, env, &namespace.Call{Cred: &root, Body: body})
 		must(err)
 		return reply
 	}
@@ -67,7 +69,7 @@ func fillBucket(b *testing.B, store *kv.Store, order []int, writer string) ashla
 		do(create)
 		if done%500 == 0 || done == len(order)-1 {
 			for more := true; more; {
-				more, err = namespace.Backfill(tx, 256)
+				more, err = bucket.Backfill(tx, 256)
 				must(err)
 			}
 			tx.Flush()

@@ -114,7 +114,7 @@ func (l *lead) finishFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 			return nil, "", refusal
 		}
 		for _, n := range needs {
-			if err := namespace.FinishCut(tx, env.Timestamp(), n.Layer); err != nil {
+			if err := meta.Namespace.FinishCut(tx, env.Timestamp(), n.Layer); err != nil {
 				tx.Rollback()
 				return nil, "", err
 			}

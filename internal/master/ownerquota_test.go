@@ -24,7 +24,7 @@ func TestTheNextLeaderCompletesTheCountOfOwners(t *testing.T) {
 		}
 		set := &wire.SetOwnerQuota{Root: root, Owner: wire.QuotaOwner{ID: 7}, Set: wire.QuotaInodes, Inodes: 20}
 		c.change(func(tx meta.Tx, _ *meta.Env) error { // this wakes no task
-			if _, _, _, err := namespace.Evaluate(tx, &namespace.Env{}, &namespace.Call{Cred: &ashlar.Cred{}, Body: set}); err != nil {
+			if _, _, _, err := meta.Namespace.Evaluate(tx, &namespace.Env{}, &namespace.Call{Cred: &ashlar.Cred{}, Body: set}); err != nil {
 				return err
 			}
 			_, err := namespace.CountOwners(tx, 4)

@@ -23,7 +23,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/event"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/master/status"
@@ -206,8 +206,8 @@ func (r *reconciliation) holdCleanup() error {
 	}
 	r.note("S3 keys, users, passwords and access rules that you revoked or changed after this metadata was saved are valid again; " +
 		"check `ashlar key list`, `ashlar console user list`, `ashlar smb user list` and `ashlar target account list` now, and repeat those changes")
-	all, err := namespace.Trashes(r.tx)
-	if slices.ContainsFunc(all, func(t namespace.TrashInfo) bool { return t.Entries > 0 || t.Deleted != nil }) {
+	all, err := trash.All(r.tx)
+	if slices.ContainsFunc(all, func(t trash.Info) bool { return t.Entries > 0 || t.Deleted != nil }) {
 		r.note("if you restored something from the trash after this metadata was saved, it is in the trash again, and will expire; " +
 			"check `ashlar trash list` now, also with --images and with --volumes")
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -49,9 +50,9 @@ func serveChunks(server *rpc.Server, inSync int, gens []wire.ObjectGen, disks ..
 	return pages
 }
 
-func filesOf(t *testing.T, r *reconciliation) []namespace.FoundFile {
+func filesOf(t *testing.T, r *reconciliation) []filescan.FoundFile {
 	t.Helper()
-	all, _, _, err := namespace.ScanFiles(r.tx, nil, 1000, func(*namespace.Inode) bool { return true })
+	all, _, _, err := filescan.Scan(r.tx, nil, 1000, func(*namespace.Inode) bool { return true })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -81,7 +81,7 @@ func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrashAndOfRevokedKeys(t *testin
 		r := &reconciliation{tx: newStagedTx(t.Context(), store), behind: behind, report: report.MetadataRestore{Exact: true}}
 		env := &namespace.Env{Now: 1, Opens: metatest.Opens{}, Placer: metatest.Groups(1), TrashRetention: int64(time.Hour)}
 		do := func(m wire.Message) wire.Message {
-			reply, _, _, err := namespace.Evaluate(r.tx, env, &namespace.Call{Cred: &root, Body: m})
+			reply, _, _, err := meta.Namespace.Evaluate(r.tx, env, &namespace.Call{Cred: &root, Body: m})
 			must(err)
 			return reply
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -100,7 +101,7 @@ func TestTemporaryAndUnfinishedSnapshotsAreDeleted(t *testing.T) {
 		copier := c.dial("copier")
 		c.do(copier, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &wire.VolumeSnapshot{})
 		c.change(func(tx meta.Tx, env *meta.Env) error {
-			_, err := namespace.BeginSnapshot(tx, env.Timestamp(), &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}})
+			_, err := snapshot.Begin(tx, env.Timestamp(), &snapshot.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}})
 			return err
 		})
 		if err := copier.Close(c.ctx(), true); err != nil {

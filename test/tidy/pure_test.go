@@ -23,9 +23,12 @@ func pure(pkg string) bool {
 }
 
 // pureMayImport reports whether a pure package may import a package of this module. The parts of
-// meta share only its key layout: decisions 1 and 2.
+// meta share only its key layout, except that the packages below namespace build on it: decisions 1 and 2.
 func pureMayImport(pkg, target string) bool {
 	const meta = "internal/master/meta"
+	if within(pkg, meta+"/namespace") && within(target, meta+"/namespace") {
+		return true
+	}
 	return slices.Contains([]string{".", "internal/wire", "internal/sys/acl", meta + "/key"}, target) || pkg == meta && within(target, meta)
 }
 

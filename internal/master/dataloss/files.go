@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -64,7 +65,7 @@ func search(tx key.Tx, fates map[ashlar.PGID]fate, cold *ColdFiles, cursor []byt
 			return slices.ContainsFunc(s.Groups, func(g ashlar.PGID) bool { return fates[g] != intact })
 		})
 	}
-	found, next, scanned, err := namespace.ScanFiles(tx, cursor, searchSteps, affected)
+	found, next, scanned, err := filescan.Scan(tx, cursor, searchSteps, affected)
 	page := &wire.AffectedPage{Next: next, Scanned: scanned}
 	for _, f := range found {
 		a := &f.Inode.Attr

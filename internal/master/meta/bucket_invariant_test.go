@@ -4,13 +4,14 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // bucketCensus is the part of a census that concerns buckets. It decodes the records as
 // docs/internals/format/metadata.md describes them.
 type bucketCensus struct {
-	records     map[ashlar.Inode]*namespace.Bucket // by root
+	records     map[ashlar.Inode]*bucket.Bucket // by root
 	indexed     map[bucketIndex]uint64
 	holds       map[ashlar.Inode]holdRecord
 	entries     map[ashlar.Inode]uint32 // references from the indexes of versions and unmapped keys
@@ -33,7 +34,7 @@ type holdRecord struct {
 
 func newBucketCensus() *bucketCensus {
 	return &bucketCensus{
-		map[ashlar.Inode]*namespace.Bucket{}, map[bucketIndex]uint64{}, map[ashlar.Inode]holdRecord{}, map[ashlar.Inode]uint32{},
+		map[ashlar.Inode]*bucket.Bucket{}, map[bucketIndex]uint64{}, map[ashlar.Inode]holdRecord{}, map[ashlar.Inode]uint32{},
 		map[ashlar.Inode]uint32{}, map[ashlar.Inode]bool{}, map[ashlar.Inode]bool{}, map[ashlar.Inode]uint32{},
 	}
 }
@@ -49,7 +50,7 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 		}
 	}
 	if kind == key.KindBucket {
-		r := new(namespace.Bucket)
+		r := new(bucket.Bucket)
 		r.Fields(d)
 		b.records[r.Root] = r
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -104,7 +105,7 @@ func TestTwoRollbacksCannotBringBackTheSameBucketName(t *testing.T) {
 	if _, err := w.seal(&wire.RollbackSnapshot{Volume: other, ID: second}); !errors.Is(err, ashlar.NotReady) {
 		t.Fatalf("during the first rollback: %v", err)
 	}
-	for step := namespace.RollbackMore; step != namespace.RollbackEnded; w.background(err) {
+	for step := snapshot.RollbackMore; step != snapshot.RollbackEnded; w.background(err) {
 		step, err = meta.ContinueRollback(w.view(), &w.env, w.volume(), 5)
 	}
 	if _, err := w.seal(&wire.RollbackSnapshot{Volume: other, ID: second}); !errors.Is(err, ashlar.Exist) {

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -24,15 +25,15 @@ func (w *bucketWorld) volume() ashlar.VolumeID { return namespace.VolumeOfInode(
 // seal evaluates a request for a snapshot or a rollback as the leader does.
 func (w *bucketWorld) seal(m wire.Message) (uint64, error) {
 	_, err := w.do(m)
-	need, ok := errors.AsType[*namespace.NeedSnapshot](err)
+	need, ok := errors.AsType[*snapshot.NeedSnapshot](err)
 	if !ok {
 		return 0, err
 	}
-	w.background(namespace.PrepareSnapshot(&w.mem, w.env.Now, need))
-	s, err := namespace.BeginSnapshot(&w.mem, w.env.Now, need)
+	w.background(snapshot.Prepare(&w.mem, w.env.Now, need))
+	s, err := snapshot.Begin(&w.mem, w.env.Now, need)
 	w.background(err)
-	if err := namespace.CheckRollback(&w.mem, need.Volume); err != nil {
-		w.background(namespace.AbandonSnapshot(&w.mem, w.env.Now, need.Volume, s.ID, namespace.SnapshotPending))
+	if err := snapshot.CheckRollback(&w.mem, need.Volume); err != nil {
+		w.background(snapshot.Abandon(&w.mem, w.env.Now, need.Volume, s.ID, namespace.SnapshotPending))
 		return 0, err
 	}
 	w.env.Sealed = s.ID
@@ -51,12 +52,12 @@ func (w *bucketWorld) rollBack(to uint64) (safety uint64, err error) {
 	if safety, err = w.seal(&wire.RollbackSnapshot{Volume: w.volume(), ID: to}); err != nil {
 		return 0, err
 	}
-	for step := namespace.RollbackMore; step != namespace.RollbackEnded; {
+	for step := snapshot.RollbackMore; step != snapshot.RollbackEnded; {
 		step, err = meta.ContinueRollback(w.view(), &w.env, w.volume(), 5)
 		w.background(err)
 		cuts, err := namespace.Cuts(&w.mem, key.VolumePartition)
 		for _, n := range cuts {
-			w.background(namespace.FinishCut(&w.mem, w.env.Now, n.Layer))
+			w.background(meta.Namespace.FinishCut(&w.mem, w.env.Now, n.Layer))
 		}
 		w.background(err)
 	}
@@ -77,7 +78,7 @@ func (w *bucketWorld) deleteSnapshot(id uint64) {
 	all, err := namespace.Snapshots(&w.mem, w.volume())
 	w.background(err)
 	for _, s := range all {
-		for d := (&namespace.SnapshotDeletion{Volume: s.Volume, ID: s.ID}); d != nil; w.background(err) {
+		for d := (&snapshot.Deletion{Volume: s.Volume, ID: s.ID}); d != nil; w.background(err) {
 			d, err = d.Continue(&w.mem, 7)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -122,7 +122,7 @@ func TestAMigrationRewritesOutdatedSummaries(t *testing.T) {
 	w.must(&wire.Remove{Parent: w.at("/b"), Name: "a2"})
 	key.StoreNumber(&w.mem, mark, uint64(3)) // the stored form before 0.16.0
 
-	w.background(namespace.RebuildSummaries(&w.mem, w.env.Now, mark))
+	w.background(bucket.RebuildSummaries(&w.mem, w.env.Now, mark))
 	w.expectInodeReads("after the migration", 8)
 	w.reap()
 	w.expectInodeReads("after the backfill", 0)

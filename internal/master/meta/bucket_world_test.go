@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -58,7 +59,7 @@ func (w *bucketWorld) try(body wire.Message) (wire.Message, error) {
 		w.cut = true
 		reply, err = w.do(body)
 		w.cut = false
-		w.background(namespace.FinishCut(&w.mem, w.env.Now, need.Layer))
+		w.background(meta.Namespace.FinishCut(&w.mem, w.env.Now, need.Layer))
 		if ashlar.KindOf(err) == ashlar.NotReady { // the cut has separated the file from a snapshot
 			return w.try(body)
 		}
@@ -261,8 +262,8 @@ func (w *bucketWorld) checkListings(of wire.Listing, all []row, delimiters ...st
 
 // reap does the background work of the leader.
 func (w *bucketWorld) reap() {
-	for id := namespace.EndedUpload(&w.mem); id != 0; id = namespace.EndedUpload(&w.mem) {
-		w.background(namespace.ReapUpload(&w.mem, w.env.Now, w.opens, id))
+	for id := bucket.EndedUpload(&w.mem); id != 0; id = bucket.EndedUpload(&w.mem) {
+		w.background(bucket.ReapUpload(&w.mem, w.env.Now, w.opens, id))
 	}
 	for _, ino := range namespace.Orphans(&w.mem, 0, math.MaxInt) {
 		if !w.opens.IsOpen(ino) {
@@ -278,11 +279,11 @@ func (w *bucketWorld) reap() {
 // backfill does one step of the leader's work on summarized directories.
 func (w *bucketWorld) backfill(limit int) (more bool) {
 	for _, dir := range w.unsummarized {
-		namespace.Summarize(&w.mem, dir)
+		bucket.Summarize(&w.mem, dir)
 		w.mem.Commit()
 	}
 	w.unsummarized = nil
-	more, err := namespace.Backfill(&w.mem, limit)
+	more, err := bucket.Backfill(&w.mem, limit)
 	w.background(err)
 	return more
 }

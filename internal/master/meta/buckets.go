@@ -5,6 +5,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -12,7 +14,7 @@ import (
 // change has many steps, and none of them may remain if a later one fails.
 func changeBucket(tx Tx, env *namespace.Env, call *namespace.Call) (wire.Message, string, error) {
 	buffer := key.NewBuffer(tx)
-	reply, note, _, err := namespace.Evaluate(buffer, env, call)
+	reply, note, _, err := Namespace.Evaluate(buffer, env, call)
 	if err != nil {
 		return nil, "", err
 	}
@@ -25,18 +27,18 @@ func changeBucket(tx Tx, env *namespace.Env, call *namespace.Call) (wire.Message
 	return reply, note, nil
 }
 
-// ContinueRollback is namespace.ContinueRollback, and writes the configuration records of the volume's buckets.
-func ContinueRollback(tx Tx, env *Env, volume ashlar.VolumeID, limit int) (namespace.RollbackStep, error) {
+// ContinueRollback is snapshot.ContinueRollback, and writes the configuration records of the volume's buckets.
+func ContinueRollback(tx Tx, env *Env, volume ashlar.VolumeID, limit int) (snapshot.RollbackStep, error) {
 	put := func(d wire.Document) error {
 		_, _, _, err := document.Evaluate(tx, &wire.PutDocuments{Documents: []wire.Document{d}})
 		return err
 	}
-	return namespace.ContinueRollback(tx, &namespace.Env{Now: env.Timestamp(), Opens: env.Opens, PutDocument: put}, volume, limit)
+	return snapshot.ContinueRollback(tx, &namespace.Env{Now: env.Timestamp(), Opens: env.Opens, PutDocument: put}, volume, limit)
 }
 
 // Uptime returns the stored value of the clock that bounds retention periods. ok is false if no
 // object was ever locked.
-func Uptime(tx Tx) (uptime int64, ok bool, err error) { return namespace.Uptime(tx) }
+func Uptime(tx Tx) (uptime int64, ok bool, err error) { return bucket.Uptime(tx) }
 
 // SetUptime stores the clock that bounds retention periods.
-func SetUptime(tx Tx, uptime int64) { namespace.SetUptime(tx, uptime) }
+func SetUptime(tx Tx, uptime int64) { bucket.SetUptime(tx, uptime) }

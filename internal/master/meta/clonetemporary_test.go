@@ -55,7 +55,7 @@ func TestTemporaryClonesAreReadOnlyLimitedAndReaped(t *testing.T) {
 
 	// A metadata restore empties a clone whose data is gone. That must not lower the usage of the volume.
 	emptied := &namespace.Content{Object: must(&wire.GetAttr{Inode: last}).Object}
-	if err := namespace.SetContent(&w.mem, 1, last, emptied); err != nil {
+	if err := meta.Namespace.SetContent(&w.mem, 1, last, emptied); err != nil {
 		t.Fatal(err)
 	}
 	w.mem.Commit()

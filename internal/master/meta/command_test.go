@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -256,7 +257,7 @@ func (w *world) background(a args) (string, bool) {
 			w.frozen = i.Object.Layer
 		}
 	case "end-freeze": // whose operation came to nothing
-		err = namespace.FinishCut(&w.mem, w.env.Now, w.frozen)
+		err = meta.Namespace.FinishCut(&w.mem, w.env.Now, w.frozen)
 	case "merges":
 		var ms []namespace.Merging
 		ms, _, err = namespace.Merges(&w.mem, 0, 100)
@@ -272,7 +273,7 @@ func (w *world) background(a args) (string, bool) {
 	case "cut-done":
 		w.cut = a.str("is") != "false"
 	case "finish-cut":
-		err = namespace.FinishCut(&w.mem, w.env.Now, w.load(w.at(a.str("path"))).Object.Layer)
+		err = meta.Namespace.FinishCut(&w.mem, w.env.Now, w.load(w.at(a.str("path"))).Object.Layer)
 	case "cuts":
 		var cuts []*namespace.NeedCut
 		cuts, err = namespace.Cuts(&w.mem, key.VolumePartition)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -30,7 +31,7 @@ func TestAScanFindsEveryNameOfAFileWithAnyPageSize(t *testing.T) {
 	for _, steps := range []int{1, 3, 1000} {
 		var got []string
 		for cursor, more := []byte(nil), true; more; more = cursor != nil {
-			files, next, _, err := namespace.ScanFiles(&w.mem, cursor, steps, func(i *namespace.Inode) bool { return i.Attr.Inode != other.Attr.Inode })
+			files, next, _, err := filescan.Scan(&w.mem, cursor, steps, func(i *namespace.Inode) bool { return i.Attr.Inode != other.Attr.Inode })
 			if cursor = next; err != nil {
 				t.Fatal(err)
 			}

@@ -178,7 +178,7 @@ func addEntries(tx Tx, env *Env) error {
 func entryOf(tx Tx, env *Env, ino ashlar.Inode) (*wire.Entry, error) {
 	ns := namespace.Env{Now: env.Timestamp(), Opens: env.Opens, Placer: env.Placer, Space: env.Space}
 	call := namespace.Call{Cred: &ashlar.Cred{Checked: true}, Body: &wire.GetAttr{Inode: ino}}
-	reply, _, _, err := namespace.Evaluate(tx, &ns, &call)
+	reply, _, _, err := Namespace.Evaluate(tx, &ns, &call)
 	if err != nil {
 		return nil, err
 	}

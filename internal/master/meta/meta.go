@@ -10,7 +10,7 @@
 // (I-3) around them, and the identity of the cluster. The parts are packages:
 //
 //	meta/key        the key layout and how records are read and written
-//	meta/namespace  volumes, inodes, names, attributes, layouts of files
+//	meta/namespace  volumes, inodes, names, attributes, layouts of files; below it buckets, snapshots and the trash
 //	meta/session    sessions, kept results, fences
 //	meta/lock       locks of files: who holds, who waits
 //	meta/event      the event log
@@ -31,6 +31,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -48,6 +51,12 @@ type (
 	// NeedCut is the error of an operation that waits for a cut (I-10).
 	NeedCut = namespace.NeedCut
 )
+
+// Namespace evaluates operations on files, buckets, snapshots and the trash. It keeps no state.
+var Namespace = &namespace.Evaluator{
+	Buckets:  bucket.FileHooks{},
+	Handlers: []namespace.Handler{bucket.Dispatch, snapshot.Dispatch, trash.Dispatch},
+}
 
 // Env is what an evaluation knows beyond the state.
 type Env struct {
@@ -70,7 +79,7 @@ type Env struct {
 	StepsMax int
 	// Quotas, unless nil, records quotas that disappear with their directories.
 	Quotas namespace.QuotaLog
-	// Summarize, unless nil, asks the leader to call namespace.Summarize for a directory soon.
+	// Summarize, unless nil, asks the leader to call bucket.Summarize for a directory soon.
 	Summarize func(ashlar.Inode)
 	// Spreader and Outgrown are as in namespace.Env.
 	Spreader namespace.Spreader
@@ -167,7 +176,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	case *wire.RestoreTrash: // it has many steps too, and may restore objects
 		return changeBucket(tx, &ns, &call)
 	case *wire.CheckBase:
-		return &wire.Empty{}, "", namespace.CheckBase(tx, m)
+		return &wire.Empty{}, "", snapshot.CheckBase(tx, m)
 	case *wire.ReportRestore: // the operation table adds the event
 		return &wire.Empty{}, "restore reported", nil
 	case *wire.GetImageWriter:
@@ -177,7 +186,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 		note, err := setImageWriter(tx, env, m)
 		return &wire.Empty{}, note, err
 	}
-	reply, note, handled, err := namespace.Evaluate(tx, &ns, &call)
+	reply, note, handled, err := Namespace.Evaluate(tx, &ns, &call)
 	if handled {
 		return reply, note, err
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -143,7 +145,7 @@ func (w poolWorld) wantHeld(pool uint32, reason string) {
 }
 
 func (w poolWorld) emptyTrash() {
-	for w.purge(namespace.Purge{}).Entries > 0 {
+	for w.purge(trash.PurgeLimits{}).Entries > 0 {
 	}
 }
 
@@ -319,9 +321,9 @@ func TestFreeSpaceAndRecoveriesAreThoseOfTheRightPools(t *testing.T) {
 	}
 	base := &wire.CheckBase{Inode: root, Snapshot: w.takeSnapshot().ID}
 	w.check(key.NoteRecovery(w.tx, poolFast))
-	w.check(namespace.CheckBase(w.tx, base))
+	w.check(snapshot.CheckBase(w.tx, base))
 	w.check(key.NoteRecovery(w.tx, poolSafe))
-	if err := namespace.CheckBase(w.tx, base); !errors.Is(err, ashlar.Conflict) {
+	if err := snapshot.CheckBase(w.tx, base); !errors.Is(err, ashlar.Conflict) {
 		t.Errorf("after a recovery in the directory's pool, the snapshot is still a base: %v", err)
 	}
 }
@@ -426,7 +428,7 @@ func (w poolWorld) checkPools() {
 			}
 		}
 	}
-	all, err := namespace.Trashes(w.tx)
+	all, err := trash.All(w.tx)
 	w.check(err)
 	for _, p := range all[0].Reclaimable() {
 		if p.Trashed != trashed[p.ID] {
@@ -456,9 +458,9 @@ func TestTheVolumeKnowsThePoolsOfAllItsData(t *testing.T) {
 				snapshots = append(snapshots, w.takeSnapshot())
 			case n == 3 && r.IntN(2) == 0:
 				snapshots = append(snapshots, w.must(&wire.RollbackSnapshot{Volume: w.volume.ID, ID: snapshots[0].ID}).(*wire.VolumeSnapshot))
-				for step := namespace.RollbackMore; step != namespace.RollbackEnded; w.release() {
+				for step := snapshot.RollbackMore; step != snapshot.RollbackEnded; w.release() {
 					var err error
-					step, err = namespace.ContinueRollback(w.tx, &w.env, w.volume.ID, 2)
+					step, err = snapshot.ContinueRollback(w.tx, &w.env, w.volume.ID, 2)
 					w.check(err)
 				}
 			case n == 3 || n == 4 && len(snapshots) > 0:

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -26,7 +27,7 @@ func (w *snapshotWorld) wantSnapdir(want report.Snapdir) {
 	w.t.Helper()
 	volumes, err := namespace.Volumes(w.tx)
 	w.check(err)
-	got, err := namespace.SnapdirOf(w.tx, &volumes[0])
+	got, err := snapshot.SnapdirOf(w.tx, &volumes[0])
 	w.check(err)
 	r := w.must(&wire.Readdir{Inode: w.volume.Root}).(*wire.ReaddirReply)
 	if hides := r.Dir.Attr.Flags&wire.HidesSnapshots != 0; got != want || hides != (want == report.SnapdirHidden) {

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -47,7 +48,7 @@ func (w *snapshotWorld) check(err error) {
 }
 
 func (w *snapshotWorld) evaluate(env namespace.Env, m wire.Message) (wire.Message, error) {
-	reply, _, _, err := namespace.Evaluate(w.tx, &env, &namespace.Call{Session: 1, Cred: &ashlar.Cred{Checked: true}, Body: m})
+	reply, _, _, err := meta.Namespace.Evaluate(w.tx, &env, &namespace.Call{Session: 1, Cred: &ashlar.Cred{Checked: true}, Body: m})
 	if k := ashlar.KindOf(err); err != nil && (k == ashlar.Corrupt || k == ashlar.IO) {
 		w.t.Fatalf("%T %+v: %v", m, m, err)
 	}
@@ -60,10 +61,10 @@ func (w *snapshotWorld) do(m wire.Message) (wire.Message, error) {
 	for {
 		w.env.Now += 1e9
 		reply, err := w.evaluate(w.env, m)
-		var need *namespace.NeedSnapshot
+		var need *snapshot.NeedSnapshot
 		if errors.As(err, &need) {
-			w.check(namespace.PrepareSnapshot(w.tx, w.env.Now, need))
-			s, err := namespace.BeginSnapshot(w.tx, w.env.Now, need)
+			w.check(snapshot.Prepare(w.tx, w.env.Now, need))
+			s, err := snapshot.Begin(w.tx, w.env.Now, need)
 			w.check(err)
 			env := w.env
 			env.Sealed = s.ID
@@ -78,7 +79,7 @@ func (w *snapshotWorld) do(m wire.Message) (wire.Message, error) {
 		env := w.env
 		env.CutDone = func(l ashlar.LayerID, _ ashlar.Generation) bool { return l == n.Layer }
 		reply, err = w.evaluate(env, m)
-		if w.check(namespace.FinishCut(w.tx, w.env.Now, n.Layer)); !errors.Is(err, ashlar.NotReady) {
+		if w.check(meta.Namespace.FinishCut(w.tx, w.env.Now, n.Layer)); !errors.Is(err, ashlar.NotReady) {
 			return reply, err
 		}
 	}
@@ -126,7 +127,7 @@ func (w *snapshotWorld) background(limit int) (more bool) {
 	w.check(err)
 	for _, s := range all {
 		if s.Phase == namespace.SnapshotDeleting {
-			_, err := namespace.SnapshotDeletion{Volume: s.Volume, ID: s.ID}.Continue(w.tx, limit)
+			_, err := snapshot.Deletion{Volume: s.Volume, ID: s.ID}.Continue(w.tx, limit)
 			w.check(err)
 			more = true
 		}
@@ -135,7 +136,7 @@ func (w *snapshotWorld) background(limit int) (more bool) {
 	w.check(err)
 	for _, n := range cuts {
 		w.cut(n)
-		w.check(namespace.FinishCut(w.tx, w.env.Now, n.Layer))
+		w.check(meta.Namespace.FinishCut(w.tx, w.env.Now, n.Layer))
 	}
 	xattrs, err := namespace.DeleteLeftXattrs(w.tx)
 	w.check(err)
@@ -263,7 +264,7 @@ type takenSnapshot struct {
 
 // take evaluates a request for a snapshot, and checks that the snapshot has the state before the request.
 func (w *snapshotWorld) take(m wire.Message) takenSnapshot {
-	w.check(namespace.PrepareSnapshot(w.tx, w.env.Now, &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: w.volume.ID}}))
+	w.check(snapshot.Prepare(w.tx, w.env.Now, &snapshot.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: w.volume.ID}}))
 	return takenSnapshot{tree: w.tree(w.volume.Root), VolumeSnapshot: w.must(m).(*wire.VolumeSnapshot)}
 }
 
@@ -273,9 +274,9 @@ func (w *snapshotWorld) rollBack(to takenSnapshot, limit int) takenSnapshot {
 	if _, err := w.do(&wire.GetAttr{Inode: w.volume.Root}); !errors.Is(err, ashlar.NotReady) {
 		w.t.Fatalf("a client got %v during a rollback", err)
 	}
-	for step := namespace.RollbackMore; step != namespace.RollbackEnded; w.background(limit) {
+	for step := snapshot.RollbackMore; step != snapshot.RollbackEnded; w.background(limit) {
 		var err error
-		step, err = namespace.ContinueRollback(w.tx, &w.env, w.volume.ID, limit)
+		step, err = snapshot.ContinueRollback(w.tx, &w.env, w.volume.ID, limit)
 		w.check(err)
 	}
 	after := w.tree(w.volume.Root)
@@ -417,7 +418,7 @@ func TestASnapshotKeepsAFileThatIsDeletedDuringAFreeze(t *testing.T) {
 	w.check(namespace.BeginCut(w.tx, freeze))
 	w.cut(freeze)
 	w.must(&wire.Remove{Parent: root, Name: "f"})
-	w.check(namespace.FinishCut(w.tx, w.env.Now, freeze.Layer))
+	w.check(meta.Namespace.FinishCut(w.tx, w.env.Now, freeze.Layer))
 	w.mem.Commit()
 	w.same("the snapshot", s.tree, w.tree(s.Root))
 	if problems := checkInvariants(&w.mem); len(problems) > 0 {

@@ -20,13 +20,13 @@ func BeginCut(tx Tx, n *NeedCut) error {
 	return putProgress(t, &n.Op.For, nil)
 }
 
-// FinishCut is namespace.FinishCut. If an NFS client's truncation is still pending, because its gateway has lost the
+// FinishCut is Namespace.FinishCut. If an NFS client's truncation is still pending, because its gateway has lost the
 // client, it first applies the whole request, which may set other attributes too. env.CutDone must include the cut.
 func FinishCut(tx Tx, env *Env, n *NeedCut) error {
 	if truncatesForTenant(n) && namespace.CutIsPending(tx, n.Layer) {
 		_, _, _ = evaluateBody(tx, env, n.Op) // a refused request writes nothing, and the size is set below
 	}
-	return namespace.FinishCut(tx, env.Timestamp(), n.Layer)
+	return Namespace.FinishCut(tx, env.Timestamp(), n.Layer)
 }
 
 // truncatesForTenant reports whether a cut is the truncation of a request with a progress record.

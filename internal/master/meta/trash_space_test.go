@@ -6,11 +6,12 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-func (w *snapshotWorld) trashItems() []namespace.TrashItem {
-	all, err := namespace.Trashes(w.tx)
+func (w *snapshotWorld) trashItems() []trash.Item {
+	all, err := trash.All(w.tx)
 	w.check(err)
 	items, err := all[0].Items(w.tx, 0, 100)
 	w.check(err)
@@ -41,10 +42,10 @@ func TestAPurgeFreesOnlyTheDataThatNothingElseHolds(t *testing.T) {
 			w.write(f, "data")
 			test.prepare(w, f)
 			remove(w, "f")
-			freed, err := namespace.FreedByEntries(w.tx, w.trashItems())
+			freed, err := trash.FreedByEntries(w.tx, w.trashItems())
 			w.check(err)
 			layers := freed[len(freed)-1]
-			whole := slices.DeleteFunc(slices.Clone(layers), func(l namespace.FreedLayer) bool { return l.Survivor != 0 })
+			whole := slices.DeleteFunc(slices.Clone(layers), func(l trash.FreedLayer) bool { return l.Survivor != 0 })
 			if len(whole) != test.whole || len(layers)-len(whole) != test.replaced {
 				t.Errorf("the purge frees %+v", layers)
 			}
@@ -59,14 +60,14 @@ func TestADeletedVolumeGivesWayWithoutItsOlderEntries(t *testing.T) {
 	w.write(w.make(w.volume.Root, "f", ashlar.TypeFile), "data")
 	w.must(&wire.DeleteVolume{Name: "v", Force: true})
 	items := w.trashItems()
-	layers, next, err := namespace.FreedByVolume(w.tx, w.volume.ID, items[1].Inode)
+	layers, next, err := trash.FreedByVolume(w.tx, w.volume.ID, items[1].Inode)
 	if err != nil || len(layers) != 1 || next != 0 || !items[1].IsVolume {
 		t.Fatalf("the items are %+v, and the volume has %+v until %d: %v", items, layers, next, err)
 	}
-	if done := w.purge(namespace.Purge{Only: items[1:]}); !done.Volume {
+	if done := w.purge(trash.PurgeLimits{Only: items[1:]}); !done.Volume {
 		t.Errorf("the purge has done %+v", done)
 	}
-	w.purge(namespace.Purge{})
+	w.purge(trash.PurgeLimits{})
 	_, err = namespace.ReapTree(w.tx, w.env.Now, w.opens, 100)
 	w.check(err)
 	w.mem.Commit()

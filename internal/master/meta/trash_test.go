@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -27,7 +28,7 @@ func (c *census) checkTrash(tx key.Tx) {
 			bytes[i.Volume] += i.Attr.Size
 		}
 	}
-	all, err := namespace.Trashes(tx)
+	all, err := trash.All(tx)
 	for _, t := range all {
 		var entries uint64
 		tx.Scan(key.TrashEntry(t.ID, t.First), key.TrashEntry(t.ID, t.Last+1), func(_, _ []byte) bool { entries++; return true })
@@ -81,13 +82,13 @@ func (w *snapshotWorld) useTrash(r *rand.Rand) {
 	case 2:
 		w.must(&wire.EmptyTrash{TrashBatch: w.batch(some)})
 	case 3:
-		w.purge(namespace.Purge{Entries: 2, SpareOpen: r.IntN(2) == 0})
+		w.purge(trash.PurgeLimits{Entries: 2, SpareOpen: r.IntN(2) == 0})
 	}
 }
 
-func (w *snapshotWorld) purge(p namespace.Purge) namespace.Purged {
+func (w *snapshotWorld) purge(p trash.PurgeLimits) trash.Purged {
 	defer w.mem.Commit()
-	done, err := namespace.PurgeTrash(w.tx, w.env.Now, w.volume.ID, p)
+	done, err := trash.Purge(w.tx, w.env.Now, w.volume.ID, p)
 	w.check(err)
 	return done
 }
@@ -175,7 +176,7 @@ func TestAnOrphanStaysInTheTrashAfterItsLastClose(t *testing.T) {
 	w.must(&wire.Rename{OldParent: root, OldName: "new", NewParent: root, NewName: "f"})
 	unnamed := w.must(&wire.Make{Parent: root, Type: ashlar.TypeFile, Unnamed: true, Open: true}).(*wire.Entry).Attr.Inode
 	w.write(f, "written after the deletion")
-	if done := w.purge(namespace.Purge{SpareOpen: true}); done.Entries != 0 {
+	if done := w.purge(trash.PurgeLimits{SpareOpen: true}); done.Entries != 0 {
 		t.Fatalf("the retention of an open file has ended: %+v", done)
 	}
 	delete(w.opens, f)
@@ -183,7 +184,7 @@ func TestAnOrphanStaysInTheTrashAfterItsLastClose(t *testing.T) {
 	if got := w.trash("/"); len(got) != 1 || got[0].Path != "/f" || got[0].Size != 26 {
 		t.Fatalf("the trash has %+v", got)
 	}
-	if done := w.purge(namespace.Purge{}); done.Entries != 1 || done.Bytes == 0 {
+	if done := w.purge(trash.PurgeLimits{}); done.Entries != 1 || done.Bytes == 0 {
 		t.Fatalf("purged %+v", done)
 	}
 }
@@ -205,7 +206,7 @@ func TestADeletedVolumeReturnsWithItsSnapshots(t *testing.T) {
 	w.same("its snapshot", s.tree, w.tree(s.Root))
 
 	w.must(&wire.DeleteVolume{Name: "w", Force: true})
-	if !w.purge(namespace.Purge{}).Volume {
+	if !w.purge(trash.PurgeLimits{}).Volume {
 		t.Fatal("the volume was not erased")
 	}
 	for more := true; more; {
@@ -214,9 +215,9 @@ func TestADeletedVolumeReturnsWithItsSnapshots(t *testing.T) {
 		w.check(err)
 		more = w.background(100) || more
 	}
-	w.purge(namespace.Purge{})
+	w.purge(trash.PurgeLimits{})
 	w.checkNothingIsLeft()
-	if all, _ := namespace.Trashes(w.tx); len(all) > 0 {
+	if all, _ := trash.All(w.tx); len(all) > 0 {
 		t.Fatalf("%+v is left", all)
 	}
 }
@@ -336,12 +337,12 @@ func TestTheTrashCountsThePurgedEntriesOfATree(t *testing.T) {
 		}
 	}
 	check("/top", 0)
-	w.purge(namespace.Purge{Entries: 2})
+	w.purge(trash.PurgeLimits{Entries: 2})
 	check("/top", 2)
 	check("/to", 0)
 	check("/top/b", 0)
 	w.must(&wire.EmptyTrash{TrashBatch: w.batch(w.trash("/top/b"))})
 	check("/", 3)
-	w.purge(namespace.Purge{}) // the rest expires
+	w.purge(trash.PurgeLimits{}) // the rest expires
 	check("/", 0)
 }

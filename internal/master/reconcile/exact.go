@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -22,7 +24,7 @@ func (r *Run) catchUp(i *namespace.Inode) {
 	r.take(i.Object.Layer, ino)
 	rewritten := r.linked(ownerTable, uint64(ino))
 	if i.Attr.Nlink == 0 && l.written != 0 && !i.Cutting && namespace.IsTrashed(r.Meta, ino) {
-		r.check(namespace.OrphanTrashed(r.Meta, i)) // it may have left the trash
+		r.check(trash.OrphanTrashed(r.Meta, i)) // it may have left the trash
 	}
 	switch {
 	case i.Cutting, namespace.IsHolder(i):
@@ -56,7 +58,7 @@ func (r *Run) finishCut(i *namespace.Inode) {
 			return
 		}
 	}
-	r.check(namespace.FinishCut(r.Meta, r.Now, i.Object.Layer))
+	r.check(meta.Namespace.FinishCut(r.Meta, r.Now, i.Object.Layer))
 }
 
 // setAside gives the layer of a file to the snapshots that share it, or else to a file in lost+found. It
@@ -123,6 +125,6 @@ func (r *Run) store(i *namespace.Inode, c *namespace.Content, changes ...string)
 	if c.Size = r.growImage(i.Attr.Inode, c.Size); r.images[i.Volume] {
 		c.Size = max(c.Size, i.Attr.Size)
 	}
-	r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
+	r.check(meta.Namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
 	r.report(i, c.Size, changes)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
@@ -46,7 +47,7 @@ func (r *Run) replaceLayer(i *namespace.Inode, size uint64) {
 	id, err := namespace.NewLayer(r.Meta)
 	r.check(err)
 	c := &namespace.Content{Object: wire.Object{Layer: id, Gen: 1, Layout: i.Object.Layout}, Size: size, Modified: r.Now}
-	r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
+	r.check(meta.Namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
 }
 
 func (r *Run) outdated(g ashlar.PGID) bool { return r.groups[g] != nil && r.groups[g].Outdated }
@@ -105,7 +106,7 @@ func (r *Run) keepCopy(ino ashlar.Inode) {
 		return
 	}
 	size := r.grownSize(&i.Object.Layout, chunks, i.Attr.Size)
-	namespace.ReserveHead(r.Meta, heads[1], r.addFile(namespace.Content{Object: r.unreadableObject(), Size: size}, l, chunks))
+	namespace.ReserveTop(r.Meta, heads[1], r.addFile(namespace.Content{Object: r.unreadableObject(), Size: size}, l, chunks))
 	key.StoreMark(r.Scratch, reservedTable.key(uint64(heads[1])))
 }
 
@@ -126,7 +127,7 @@ func (r *Run) addFile(content namespace.Content, l *layer, chunks []chunk) ashla
 			f.Origin = c.Origin
 		}
 	}
-	ino, err := namespace.AddRecovered(r.Meta, r.Now, pool.Name, f)
+	ino, err := meta.Namespace.AddRecovered(r.Meta, r.Now, pool.Name, f)
 	r.check(err)
 	r.take(content.Object.Layer, ino)
 	r.noteChange(report.ChangedFile{Inode: uint64(ino), Changes: []string{report.ChangeRecovered}, Size: f.Size, Was: f.Origin.Hint})

@@ -4,14 +4,14 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // rebuildHeader gives a chunk the header that the masters supply if no replica has one.
 func (h *history) rebuildHeader(o wire.Object, index uint32) {
 	h.step("rebuild the header of chunk %d", index)
-	file, err := namespace.FindLayerFile(&h.meta, &wire.FindLayerFile{Layer: o.Layer, Chunk: index})
+	file, err := filescan.FindLayer(&h.meta, &wire.FindLayerFile{Layer: o.Layer, Chunk: index})
 	h.ok(err)
 	g, _ := o.Layout.Group(index)
 	c := h.disk(g).layer(o.Layer).chunks[index]

@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/master/meta/ownertest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -116,7 +118,7 @@ func (h *history) cutIfNeeded(err error) *namespace.NeedCut {
 
 func (h *history) unshare(ino ashlar.Inode) {
 	if need := h.cutIfNeeded(namespace.Unshare(&h.meta, ino)); need != nil {
-		h.ok(namespace.FinishCut(&h.meta, h.now, need.Layer))
+		h.ok(meta.Namespace.FinishCut(&h.meta, h.now, need.Layer))
 	}
 }
 
@@ -125,7 +127,7 @@ func (h *history) operate(m wire.Message) wire.Message {
 	reply, err := h.try(m, false)
 	if need := h.cutIfNeeded(err); need != nil {
 		reply = h.do(m)
-		h.ok(namespace.FinishCut(&h.meta, h.now, need.Layer))
+		h.ok(meta.Namespace.FinishCut(&h.meta, h.now, need.Layer))
 	}
 	return reply
 }
@@ -207,7 +209,7 @@ func (h *history) deleteSnapshot(s *modelSnapshot) {
 	h.step("delete %s", s.Name)
 	volume := namespace.VolumeOfInode(&h.meta, h.root)
 	h.do(&wire.DeleteSnapshot{Volume: volume, ID: s.ID})
-	for d := (&namespace.SnapshotDeletion{Volume: volume, ID: s.ID}); d != nil; {
+	for d := (&snapshot.Deletion{Volume: volume, ID: s.ID}); d != nil; {
 		var err error
 		d, err = d.Continue(&h.meta, 100)
 		h.ok(err)
@@ -340,7 +342,7 @@ func (h *history) finishCuts() {
 		for _, c := range need.Cuts {
 			h.disk(c.Group).cut(&c, h.now)
 		}
-		h.ok(namespace.FinishCut(namespace.WithSnapshots(&h.meta, h.ok), h.now, need.Layer))
+		h.ok(meta.Namespace.FinishCut(namespace.WithSnapshots(&h.meta, h.ok), h.now, need.Layer))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -385,7 +386,7 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 		changes = append(changes, report.ChangeSnapshotted)
 	}
 	if len(changes) > 0 || i.Cutting || top != i.Object.Layer || c.Object.Gen != i.Object.Gen || !sameLayout(&c.Object.Layout, &i.Object.Layout) {
-		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
+		r.check(meta.Namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
 	}
 	// The layer may be a clone's even if it names the file, because merges and truncations copy names from below.
 	if top != i.Object.Layer && l.stacked() {
@@ -408,8 +409,8 @@ func (r *Run) sizeAfterCut(i *namespace.Inode, top *layer) uint64 {
 
 // continueFreeze has the leader finish a freeze of the top layer that has reached only some groups.
 func (r *Run) continueFreeze(c *namespace.Content, l *layer) {
-	if c.Heads = r.unfinishedFreeze(c.Object.Layer, l); c.Heads != nil {
-		r.forgetHeads(c.Object.Layer, c.Heads)
+	if c.Tops = r.unfinishedFreeze(c.Object.Layer, l); c.Tops != nil {
+		r.forgetHeads(c.Object.Layer, c.Tops)
 		c.Object.Gen = max(c.Object.Gen, 2) - 1
 	}
 }

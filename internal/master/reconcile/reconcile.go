@@ -17,6 +17,8 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -107,7 +109,7 @@ func (r *Run) Finish() (map[string]uint64, error) {
 		r.storeLayers()
 	}
 	for more := true; more && r.flush() == nil; {
-		more, err = namespace.AbortUpload(r.Meta, r.Now) // their data is in lost+found by now
+		more, err = bucket.AbortUpload(r.Meta, r.Now) // their data is in lost+found by now
 		r.check(err)
 	}
 	r.storeChanges()
@@ -215,7 +217,7 @@ func (r *Run) storeChanges() {
 		n++
 	}
 	for cursor := []byte{}; cursor != nil && len(r.counts) > 0 && r.flush() == nil; {
-		files, next, _, err := namespace.ScanFiles(r.Meta, cursor, 16*pageSize, changed)
+		files, next, _, err := filescan.Scan(r.Meta, cursor, 16*pageSize, changed)
 		r.check(err)
 		for _, f := range files {
 			var c Change

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
@@ -76,7 +77,7 @@ func (w *world) ok(err error) {
 
 func (w *world) try(m wire.Message, cutDone bool) (wire.Message, error) {
 	env := &namespace.Env{Now: w.now, Opens: metatest.Opens{}, Placer: w.placer, CutDone: func(ashlar.LayerID, ashlar.Generation) bool { return cutDone }}
-	reply, _, _, err := namespace.Evaluate(namespace.WithSnapshots(&w.meta, w.ok), env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m})
+	reply, _, _, err := meta.Namespace.Evaluate(namespace.WithSnapshots(&w.meta, w.ok), env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m})
 	return reply, err
 }
 
@@ -214,7 +215,7 @@ func TestAFreezeThatReachedOnlySomeGroupsIsCompleted(t *testing.T) {
 	if w.ok(err); len(cuts) != 1 || cuts[0].Gen != 2 || !slices.Equal(cuts[0].Cuts[0].Heads, []ashlar.LayerID{head, head + 1}) {
 		t.Fatalf("the pending operations are %+v", cuts)
 	}
-	w.ok(namespace.FinishCut(&w.meta, 0, f.Object.Layer))
+	w.ok(meta.Namespace.FinishCut(&w.meta, 0, f.Object.Layer))
 	w.want(w.lookup("f"), head, 1, chunkSize+9)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -36,9 +37,9 @@ func (h *history) rollBack(s *modelSnapshot) {
 	h.step("snapshot %s and roll back to %s", name, s.Name)
 	safety := &modelSnapshot{h.withSnapshot(&wire.RollbackSnapshot{Volume: volume, ID: s.ID, Safety: name}), h.files}
 	h.snapshots, h.files = append(h.snapshots, safety), map[ashlar.Inode]content{}
-	for step := namespace.RollbackMore; step != namespace.RollbackEnded; {
+	for step := snapshot.RollbackMore; step != snapshot.RollbackEnded; {
 		var err error
-		step, err = namespace.ContinueRollback(&h.meta, &namespace.Env{Now: h.now, Opens: metatest.Opens{}}, volume, allSteps)
+		step, err = snapshot.ContinueRollback(&h.meta, &namespace.Env{Now: h.now, Opens: metatest.Opens{}}, volume, allSteps)
 		h.ok(err)
 	}
 	for ino, data := range s.files {

@@ -5,8 +5,10 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -154,7 +156,7 @@ func (r *Run) snapshotObject(i *namespace.Inode, top ashlar.LayerID) wire.Object
 		}
 		return object
 	}
-	paths, err := namespace.SnapshotPathsWith(r.Meta, i)
+	paths, err := snapshot.PathsWith(r.Meta, i)
 	r.check(err)
 	for _, path := range paths {
 		r.snapshots[path] = report.ChangeIncomplete
@@ -183,7 +185,7 @@ func (r *Run) doubtSnapshots(i *namespace.Inode) {
 		return
 	}
 	r.doubted[i.Volume] = true
-	paths, err := namespace.SnapshotPaths(r.Meta, i.Volume)
+	paths, err := snapshot.Paths(r.Meta, i.Volume)
 	r.check(err)
 	for _, path := range paths {
 		r.snapshots[path] = cmp.Or(r.snapshots[path], report.ChangeWritten)
@@ -226,7 +228,7 @@ func (r *Run) matchHolder(i *namespace.Inode) {
 	r.continueFreeze(c, r.layer(c.Object.Layer))
 	r.take(c.Object.Layer, i.Attr.Inode)
 	if top != id || changed || i.Cutting {
-		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
+		r.check(meta.Namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
 	}
 	if top != id || changed { // a rollback may have given the layer to the file
 		r.keepCopy(i.Attr.Inode)

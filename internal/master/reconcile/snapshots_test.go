@@ -6,9 +6,12 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -21,15 +24,15 @@ func (w *world) snapshot(name string) *wire.VolumeSnapshot {
 // withSnapshot performs an operation that takes a snapshot, and returns that snapshot.
 func (w *world) withSnapshot(m wire.Message) *wire.VolumeSnapshot {
 	_, err := w.try(m, true)
-	need, ok := errors.AsType[*namespace.NeedSnapshot](err)
+	need, ok := errors.AsType[*snapshot.NeedSnapshot](err)
 	if !ok {
 		w.Fatalf("%T takes no snapshot: %v", m, err)
 	}
-	w.ok(namespace.PrepareSnapshot(&w.meta, backedUp-1, need))
-	s, err := namespace.BeginSnapshot(&w.meta, backedUp-1, need)
+	w.ok(snapshot.Prepare(&w.meta, backedUp-1, need))
+	s, err := snapshot.Begin(&w.meta, backedUp-1, need)
 	w.ok(err)
 	env := &namespace.Env{Now: backedUp - 1, Opens: metatest.Opens{}, Sealed: s.ID}
-	reply, _, _, err := namespace.Evaluate(&w.meta, env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m})
+	reply, _, _, err := meta.Namespace.Evaluate(&w.meta, env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m})
 	w.ok(err)
 	return reply.(*wire.VolumeSnapshot)
 }
@@ -190,7 +193,7 @@ func TestAScanNamesADeletedFileByItsPathInASnapshot(t *testing.T) {
 	w.file("f", 10)
 	w.snapshot("monday")
 	w.do(&wire.Remove{Parent: w.root, Name: "f"})
-	found, _, _, err := namespace.ScanFiles(&w.meta, nil, 1000, func(*namespace.Inode) bool { return true })
+	found, _, _, err := filescan.Scan(&w.meta, nil, 1000, func(*namespace.Inode) bool { return true })
 	if w.ok(err); len(found) != 1 || found[0].Name.Text() != "v:/.snapshots/monday/f" {
 		t.Errorf("the scan finds %+v", found)
 	}
@@ -227,9 +230,9 @@ func TestAnUnfinishedRollbackDoesNotDeleteRecoveredFiles(t *testing.T) {
 	w.chunk(1, w.backUp(), 0, 10, 0, backedUp+1)
 	w.reconcile(map[string]uint64{report.ChangeRecovered: 1})
 	env := &namespace.Env{Now: 3 * backedUp, Opens: metatest.Opens{}, Placer: metatest.Groups(1)}
-	for step := namespace.RollbackMore; step != namespace.RollbackEnded; {
+	for step := snapshot.RollbackMore; step != snapshot.RollbackEnded; {
 		var err error
-		step, err = namespace.ContinueRollback(&w.meta, env, volume, 100)
+		step, err = snapshot.ContinueRollback(&w.meta, env, volume, 100)
 		w.ok(err)
 	}
 	volumes, err := namespace.Volumes(&w.meta)

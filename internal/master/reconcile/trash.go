@@ -1,6 +1,9 @@
 package reconcile
 
-import "github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+import (
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
+)
 
 // staysInTrash reports whether a file is trashed and the disks have its data unchanged. Any other trashed
 // file was purged since the backup, or restored and changed. It becomes an orphan, so that nobody restores
@@ -22,6 +25,6 @@ func (r *Run) staysInTrash(i *namespace.Inode, l *layer) bool {
 	default:
 		r.protectSnapshots(i, 0)
 	}
-	r.check(namespace.OrphanTrashed(r.Meta, i))
+	r.check(trash.OrphanTrashed(r.Meta, i))
 	return false
 }

@@ -5,16 +5,16 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestAKeyManagesOnlyTheTemporarySnapshotsOfItsSession(t *testing.T) {
 	w := newWorld(t)
 	take := func(m wire.CreateSnapshot, owner ashlar.SessionID) *wire.DeleteSnapshot {
-		need := &namespace.NeedSnapshot{CreateSnapshot: m, Session: owner}
-		err := namespace.PrepareSnapshot(w, 1, need)
-		s, berr := namespace.BeginSnapshot(w, 1, need)
+		need := &snapshot.NeedSnapshot{CreateSnapshot: m, Session: owner}
+		err := snapshot.Prepare(w, 1, need)
+		s, berr := snapshot.Begin(w, 1, need)
 		if err := errors.Join(err, berr); err != nil {
 			t.Fatal(err)
 		}

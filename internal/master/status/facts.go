@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/latency"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/tiering"
 	"github.com/ashlarfs/ashlar/internal/master/upgrade"
@@ -59,7 +60,7 @@ type Facts struct {
 	Unreadable, Ambiguous DamagedFiles
 
 	Volumes           []Volume
-	Trashes           []namespace.TrashInfo
+	Trashes           []trash.Info
 	TrashBytes        map[uint32]uint64 // by pool
 	Deleting, Merging uint64            // numbers of layers
 

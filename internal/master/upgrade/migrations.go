@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
 	"github.com/ashlarfs/ashlar/internal/master/meta/tenant"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -29,7 +29,7 @@ type migration struct {
 // metadata also restores that number, so the later migrations run again.
 var migrations = []migration{
 	{"turn on the encryption of data in transit", 0, key.KindAuthority, encryptData},
-	{"rebuild the index of large S3 directories", key.VolumePartition, key.KindSummarized, namespace.RebuildSummaries},
+	{"rebuild the index of large S3 directories", key.VolumePartition, key.KindSummarized, bucket.RebuildSummaries},
 	// A leader before 0.6.0 granted locks without deleting these records, so they prove nothing (L-6).
 	{"delete the records of expired locks", key.VolumePartition, key.KindExpiredLock, deleteRecord},
 	{"delete stale records of expired NFS leases", 0, key.KindLapse, tenant.DropStaleLapse},

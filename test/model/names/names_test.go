@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -27,7 +28,7 @@ type masters struct {
 // would answers a change as if it were done, and does not.
 func (m *masters) would(body, reply wire.Message) bool {
 	env := namespace.Env{Now: m.now, Opens: m.opens, Placer: metatest.Groups(8), Space: metatest.Free{Total: 1 << 40, Left: 1 << 39}}
-	got, note, _, err := namespace.Evaluate(&m.mem, &env, &namespace.Call{Session: 1, Cred: &root, Body: body})
+	got, note, _, err := meta.Namespace.Evaluate(&m.mem, &env, &namespace.Call{Session: 1, Cred: &root, Body: body})
 	m.mem.Discard()
 	if err != nil || note == "" {
 		return false
@@ -39,7 +40,7 @@ func (m *masters) would(body, reply wire.Message) bool {
 func (m *masters) evaluate(cred ashlar.Cred, body, reply wire.Message) error {
 	m.now++
 	env := namespace.Env{Now: m.now, Opens: m.opens, Placer: metatest.Groups(8), Space: metatest.Free{Total: 1 << 40, Left: 1 << 39}}
-	got, _, _, err := namespace.Evaluate(&m.mem, &env, &namespace.Call{Session: 1, Cred: &cred, Body: body})
+	got, _, _, err := meta.Namespace.Evaluate(&m.mem, &env, &namespace.Call{Session: 1, Cred: &cred, Body: body})
 	if err != nil {
 		m.mem.Discard()
 		return err

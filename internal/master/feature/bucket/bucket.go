@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -38,7 +38,7 @@ type Manager struct {
 // New returns the Manager of a term.
 func New(l leader.Leader) *Manager {
 	return &Manager{l: l, term: l.Term(), backfill: leader.Batches(l, key.KindBackfill, "directory entries summarized",
-		func(tx meta.Tx, _ *meta.Env) (bool, error) { return namespace.Backfill(tx, backfillMax) })}
+		func(tx meta.Tx, _ *meta.Env) (bool, error) { return bucket.Backfill(tx, backfillMax) })}
 }
 
 // Feature declares the operations on buckets, and their maintenance.
@@ -67,7 +67,7 @@ func (f *Manager) Feature() leader.Feature {
 // listBuckets serves wire.ListBuckets without a session.
 func (f *Manager) listBuckets(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
-		return namespace.ListBuckets(tx, r.Msg.(*wire.ListBuckets))
+		return bucket.List(tx, r.Msg.(*wire.ListBuckets))
 	})
 }
 
@@ -91,12 +91,12 @@ func (f *Manager) storeUptime(ctx context.Context) error {
 
 // deleteParts deletes some parts that did not fit into the commit that ended their upload.
 func (f *Manager) deleteParts(ctx context.Context) (more bool, err error) {
-	id, err := leader.Query(f.l, func(tx meta.Tx) (ashlar.Inode, error) { return namespace.EndedUpload(tx), nil })
+	id, err := leader.Query(f.l, func(tx meta.Tx) (ashlar.Inode, error) { return bucket.EndedUpload(tx), nil })
 	if err != nil || id == 0 {
 		return false, err
 	}
 	return true, f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
-		return "parts of an ended upload deleted", namespace.ReapUpload(tx, env.Timestamp(), env.Opens, id)
+		return "parts of an ended upload deleted", bucket.ReapUpload(tx, env.Timestamp(), env.Opens, id)
 	})
 }
 
@@ -111,7 +111,7 @@ func (f *Manager) RequestSummaries(dir ashlar.Inode) {
 func (f *Manager) summarize(ctx context.Context) (more bool, err error) {
 	if dir := ashlar.Inode(f.unsummarized.Swap(0)); dir != 0 {
 		err := f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-			namespace.Summarize(tx, dir)
+			bucket.Summarize(tx, dir)
 			return "directory summarized", nil
 		})
 		if err != nil {

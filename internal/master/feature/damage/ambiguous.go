@@ -9,7 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -27,7 +27,7 @@ func (f *tracker) reportAmbiguous(ctx context.Context, r *rpc.Request) (wire.Mes
 		if len(owners) == 0 {
 			return report.FileName{}, err
 		}
-		names, err := namespace.FileNames(tx, owners[:1])
+		names, err := filescan.Names(tx, owners[:1])
 		return names[owners[0]], err
 	})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -133,7 +134,7 @@ func addNames(tx meta.Tx, files []report.DamagedFile) error {
 	for i := range files {
 		inodes[i] = files[i].Inode
 	}
-	names, err := namespace.FileNames(tx, inodes)
+	names, err := filescan.Names(tx, inodes)
 	for i := range files {
 		files[i].FileName = names[files[i].Inode]
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 )
 
@@ -34,7 +35,7 @@ func (f *manager) abandonIfUnused(ctx context.Context, s *namespace.Snapshot) er
 				return "", err
 			}
 		}
-		return fmt.Sprintf("snapshot %d abandoned", s.ID), namespace.AbandonSnapshot(tx, env.Timestamp(), s.Volume, s.ID, s.Phase)
+		return fmt.Sprintf("snapshot %d abandoned", s.ID), snapshot.Abandon(tx, env.Timestamp(), s.Volume, s.ID, s.Phase)
 	})
 }
 
@@ -62,8 +63,8 @@ func (f *manager) finishDeletions(ctx context.Context, volume ashlar.VolumeID) e
 		if err := f.recallAll(ctx, lease.Selection{Volume: volume, Slot: s.Slot()}); err != nil {
 			return err
 		}
-		for d := (&namespace.SnapshotDeletion{Volume: volume, ID: s.ID}); d != nil; {
-			var next *namespace.SnapshotDeletion
+		for d := (&snapshot.Deletion{Volume: volume, ID: s.ID}); d != nil; {
+			var next *snapshot.Deletion
 			err := f.inOneEntry(ctx, func(tx meta.Tx, _ *meta.Env, limit int) (_ string, err error) {
 				next, err = d.Continue(tx, limit)
 				return fmt.Sprintf("snapshot %d is being deleted", s.ID), err
@@ -83,15 +84,15 @@ func (f *manager) rollBack(ctx context.Context, volume ashlar.VolumeID) error {
 		return err
 	}
 	for {
-		var step namespace.RollbackStep
+		var step snapshot.RollbackStep
 		err := f.inOneEntry(ctx, func(tx meta.Tx, env *meta.Env, limit int) (_ string, err error) {
 			step, err = meta.ContinueRollback(tx, env, volume, limit)
 			return fmt.Sprintf("volume %d is being rolled back", volume), err
 		})
-		if err != nil || step == namespace.RollbackEnded {
+		if err != nil || step == snapshot.RollbackEnded {
 			return err
 		}
-		if step == namespace.RollbackWaiting {
+		if step == snapshot.RollbackWaiting {
 			f.term.Wakeups.Cuts.Notify()
 			if err := f.l.Wait(ctx, nil, leader.RetryPause); err != nil {
 				return err
@@ -105,7 +106,7 @@ func (f *manager) cleanUp(ctx context.Context) error {
 	if used, err := leader.Exists(f.l, key.Snapshotting()); err != nil || !used {
 		return err
 	}
-	work, err := leader.Query(f.l, namespace.SnapshotWork)
+	work, err := leader.Query(f.l, snapshot.Work)
 	for _, s := range work {
 		if s.Phase == namespace.SnapshotDeleting {
 			err = cmp.Or(err, f.deletions.Start(f.l, s.Volume, func() error { return f.finishDeletions(ctx, s.Volume) }))

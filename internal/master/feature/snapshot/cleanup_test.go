@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader/leadertest"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -14,11 +15,11 @@ import (
 func TestTheCleanupKeepsASnapshotThatWasCompletedMeanwhile(t *testing.T) {
 	l := leadertest.New(t)
 	v := l.Do(&wire.SetVolume{Name: "v"}).(*wire.VolumeReply)
-	need := &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}}
+	need := &snapshot.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}}
 	var found *namespace.Snapshot
-	l.MustChange(func(tx meta.Tx) error { return namespace.PrepareSnapshot(tx, 1, need) })
+	l.MustChange(func(tx meta.Tx) error { return snapshot.Prepare(tx, 1, need) })
 	l.MustChange(func(tx meta.Tx) (err error) {
-		found, err = namespace.BeginSnapshot(tx, 1, need)
+		found, err = snapshot.Begin(tx, 1, need)
 		return err
 	})
 	l.Env.Sealed = found.ID

@@ -12,6 +12,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/master/seal"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -47,7 +49,7 @@ func (f *manager) tryLock(volume ashlar.VolumeID) (unlock func(), busy <-chan st
 	}, nil
 }
 
-// takeSnapshot serves wire.CreateSnapshot and wire.RollbackSnapshot. namespace.NeedSnapshot lists the steps.
+// takeSnapshot serves wire.CreateSnapshot and wire.RollbackSnapshot. snapshot.NeedSnapshot lists the steps.
 // After any failure, cleanUp deletes the pending snapshot.
 func (f *manager) takeSnapshot(ctx context.Context, by *rpc.Peer, o *wire.Operation, volume ashlar.VolumeID) (wire.Message, error) {
 	defer f.changed.Notify()
@@ -64,16 +66,16 @@ func (f *manager) takeSnapshot(ctx context.Context, by *rpc.Peer, o *wire.Operat
 
 	// Validate the request. Without a sealed snapshot, a valid one fails with NeedSnapshot.
 	reply, err := evaluate(0)
-	var need *namespace.NeedSnapshot
+	var need *snapshot.NeedSnapshot
 	if !errors.As(err, &need) {
 		return reply, err // a refusal, or the result of an earlier try (I-3)
 	}
 	err = f.l.ChangeCached(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
-		return "create /" + wire.SnapshotsDir, namespace.PrepareSnapshot(tx, env.Timestamp(), need)
+		return "create /" + wire.SnapshotsDir, snapshot.Prepare(tx, env.Timestamp(), need)
 	})
 	for more := true; more && err == nil; {
 		err = f.l.ChangeCached(ctx, func(tx meta.Tx, _ *meta.Env) (_ string, err error) {
-			more, err = namespace.CopyBuckets(tx, volume)
+			more, err = bucket.CopyForSnapshot(tx, volume)
 			return "buckets copied for a snapshot", err
 		})
 	}
@@ -89,7 +91,7 @@ func (f *manager) takeSnapshot(ctx context.Context, by *rpc.Peer, o *wire.Operat
 		return nil, err
 	}
 	if need.Rollback != 0 { // clients wait already, so no lock can be added after the check
-		if err := f.l.Read(func(tx meta.Tx) error { return namespace.CheckRollback(tx, volume) }); err != nil {
+		if err := f.l.Read(func(tx meta.Tx) error { return snapshot.CheckRollback(tx, volume) }); err != nil {
 			return nil, err
 		}
 	}
@@ -97,7 +99,7 @@ func (f *manager) takeSnapshot(ctx context.Context, by *rpc.Peer, o *wire.Operat
 }
 
 // beginSnapshot commits a pending snapshot at a moment at which no client buffers a change of the volume.
-func (f *manager) beginSnapshot(ctx context.Context, need *namespace.NeedSnapshot) (uint64, *seal.Seal, error) {
+func (f *manager) beginSnapshot(ctx context.Context, need *snapshot.NeedSnapshot) (uint64, *seal.Seal, error) {
 	writers := lease.Selection{Volume: need.Volume, Keep: wire.LeaseShared}
 	for limit := pauseMin; ; limit = min(2*limit, pauseMax) {
 		// A client that has died, or a truncation that waits for a disk, must not stop all other writers.
@@ -122,21 +124,21 @@ func (f *manager) beginSnapshot(ctx context.Context, need *namespace.NeedSnapsho
 
 // awaitOlderTruncations waits for the truncations that are now in progress in a volume.
 func (f *manager) awaitOlderTruncations(ctx context.Context, volume ashlar.VolumeID) error {
-	list := func(tx meta.Tx) ([]namespace.Truncation, error) { return namespace.Truncations(tx, volume) }
+	list := func(tx meta.Tx) ([]snapshot.Truncation, error) { return snapshot.Truncations(tx, volume) }
 	older, err := leader.Query(f.l, list)
 	for err == nil && len(older) > 0 {
 		if err := f.l.Wait(ctx, nil, truncationPoll); err != nil {
 			return err
 		}
-		var now []namespace.Truncation
+		var now []snapshot.Truncation
 		now, err = leader.Query(f.l, list)
-		older = slices.DeleteFunc(older, func(t namespace.Truncation) bool { return !slices.Contains(now, t) })
+		older = slices.DeleteFunc(older, func(t snapshot.Truncation) bool { return !slices.Contains(now, t) })
 	}
 	return err
 }
 
 // pauseForSnapshot makes writers wait for about limit at most. It returns the ID 0 if that was not enough.
-func (f *manager) pauseForSnapshot(ctx context.Context, need *namespace.NeedSnapshot, writers lease.Selection, limit time.Duration) (uint64, *seal.Seal, error) {
+func (f *manager) pauseForSnapshot(ctx context.Context, need *snapshot.NeedSnapshot, writers lease.Selection, limit time.Duration) (uint64, *seal.Seal, error) {
 	pause := f.leasing.Pause(need.Volume)
 	defer pause.End()
 	paused, cancel := f.term.WithTimeout(ctx, limit)
@@ -170,18 +172,18 @@ func (f *manager) pauseForSnapshot(ctx context.Context, need *namespace.NeedSnap
 // commitSnapshot commits a pending snapshot. It returns 0 if a lease or a truncation was granted after the
 // committed state was looked at, or if the volume no longer has the sealed pools. It waits for the result even if
 // the client does not, so that the volume stays locked until then.
-func (f *manager) commitSnapshot(need *namespace.NeedSnapshot, writers lease.Selection, sealed []uint32) (uint64, error) {
+func (f *manager) commitSnapshot(need *snapshot.NeedSnapshot, writers lease.Selection, sealed []uint32) (uint64, error) {
 	var id uint64
 	err := f.l.Change(f.term.Context, func(tx meta.Tx, env *meta.Env) (string, error) {
 		inos, complete := f.selectLeases(tx, writers)
-		truncations, err := namespace.Truncations(tx, need.Volume)
+		truncations, err := snapshot.Truncations(tx, need.Volume)
 		if err != nil || !complete || len(inos)+len(truncations) > 0 {
 			return "", err
 		}
 		if pools, err := namespace.PoolsOf(tx, need.Volume); err != nil || !slices.Equal(pools, sealed) {
 			return "", err
 		}
-		s, err := namespace.BeginSnapshot(tx, env.Timestamp(), need)
+		s, err := snapshot.Begin(tx, env.Timestamp(), need)
 		if err != nil {
 			return "", err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -62,7 +63,7 @@ func (f *manager) beginRollback(ctx context.Context, by *rpc.Peer, o *wire.Opera
 // listSnapshots serves wire.ListSnapshots outside of a session.
 func (f *manager) listSnapshots(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
-		return namespace.ListSnapshots(tx, r.Msg.(*wire.ListSnapshots))
+		return snapshot.List(tx, r.Msg.(*wire.ListSnapshots))
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -91,8 +91,8 @@ func (m *meter) isShort(id ashlar.DiskID) bool {
 }
 
 // entries returns the gain of each entry.
-func (m *meter) entries(ctx context.Context, items []namespace.TrashItem) ([]gain, error) {
-	layers, err := leader.Query(m.l, func(tx meta.Tx) ([][]namespace.FreedLayer, error) { return namespace.FreedByEntries(tx, items) })
+func (m *meter) entries(ctx context.Context, items []trash.Item) ([]gain, error) {
+	layers, err := leader.Query(m.l, func(tx meta.Tx) ([][]trash.FreedLayer, error) { return trash.FreedByEntries(tx, items) })
 	if err != nil {
 		return nil, err
 	}
@@ -102,16 +102,16 @@ func (m *meter) entries(ctx context.Context, items []namespace.TrashItem) ([]gai
 
 // volume returns the gain of a deleted volume with some bytes of files. It stops as soon as the gain justifies the
 // erasure, and then assumes that the volume has all the space that its disks need.
-func (m *meter) volume(ctx context.Context, item namespace.TrashItem, bytes uint64) (gain, error) {
+func (m *meter) volume(ctx context.Context, item trash.Item, bytes uint64) (gain, error) {
 	sum := []gain{{slow: true}}
 	for from := item.Inode; from != 0; { // its files are newer than its root
-		var layers []namespace.FreedLayer
+		var layers []trash.FreedLayer
 		err := m.l.Read(func(tx meta.Tx) (err error) {
-			layers, from, err = namespace.FreedByVolume(tx, item.Volume, from)
+			layers, from, err = trash.FreedByVolume(tx, item.Volume, from)
 			return err
 		})
 		if err == nil {
-			err = m.measure(ctx, [][]namespace.FreedLayer{layers}, sum)
+			err = m.measure(ctx, [][]trash.FreedLayer{layers}, sum)
 		}
 		if err != nil {
 			return gain{}, err
@@ -127,7 +127,7 @@ func (m *meter) volume(ctx context.Context, item namespace.TrashItem, bytes uint
 }
 
 // measure adds the effect of each list of layers to its gain. A group that does not answer adds nothing.
-func (m *meter) measure(ctx context.Context, lists [][]namespace.FreedLayer, gains []gain) error {
+func (m *meter) measure(ctx context.Context, lists [][]trash.FreedLayer, gains []gain) error {
 	type query struct {
 		layers []wire.DeletedLayer
 		gains  []*gain

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/event"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -26,13 +27,13 @@ const (
 
 // purgeReport sums the purges that no event has mentioned yet.
 type purgeReport struct {
-	namespace.Purged
+	trash.Purged
 	logged clock.Time
 }
 
-func (k *Purger) trashes() (all []namespace.TrashInfo, err error) {
+func (k *Purger) trashes() (all []trash.Info, err error) {
 	err = k.l.Read(func(tx meta.Tx) error {
-		if all, err = namespace.Trashes(tx); err == nil {
+		if all, err = trash.All(tx); err == nil {
 			k.clock, err = namespace.TrashClock(tx)
 		}
 		return err
@@ -99,25 +100,25 @@ func (k *Purger) advanceClock(ctx context.Context, step time.Duration) error {
 }
 
 // expire purges some of the entries whose retention has ended, and reports whether it did.
-func (k *Purger) expire(ctx context.Context, t *namespace.TrashInfo) (bool, error) {
+func (k *Purger) expire(ctx context.Context, t *trash.Info) (bool, error) {
 	at, filled := t.Next()
-	var p namespace.Purge
+	var p trash.PurgeLimits
 	if t.Retention > 0 {
 		end := k.clock - int64(2*clockStep(t.Retention)) - t.Retention
-		p = namespace.Purge{Until: &namespace.TrashTime{Clock: end, Time: math.MaxInt64}, SpareOpen: true}
+		p = trash.PurgeLimits{Until: &namespace.TrashTime{Clock: end, Time: math.MaxInt64}, SpareOpen: true}
 		filled = filled && at.Clock <= end
 	}
 	if !filled && t.Volume.Name != "" { // the record of an erased volume's trash is deleted too
 		return false, nil
 	}
-	done, err := k.purge(ctx, t, p, purgeReason{text: "its retention has ended", holds: func(tx meta.Tx, _ *namespace.Purge) (bool, error) {
-		return !namespace.RetentionChanged(tx, t), nil
+	done, err := k.purge(ctx, t, p, purgeReason{text: "its retention has ended", holds: func(tx meta.Tx, _ *trash.PurgeLimits) (bool, error) {
+		return !trash.RetentionChanged(tx, t), nil
 	}})
 	return done.Entries > 0, err
 }
 
 // purgeEarly purges entries while the trash has too many, or a disk is short of space.
-func (k *Purger) purgeEarly(ctx context.Context, all []namespace.TrashInfo, entries uint64) (more bool, err error) {
+func (k *Purger) purgeEarly(ctx context.Context, all []trash.Info, entries uint64) (more bool, err error) {
 	if limit := k.config.Entries; entries > limit {
 		if more, err = k.purgeOldest(ctx, entries-limit, overLimit(limit)); err != nil {
 			return false, err
@@ -132,12 +133,12 @@ type purgeReason struct {
 	text  string // for events
 	early bool   // the retention has not ended
 	// holds checks the reason again in the transaction that purges. It may reduce the purge.
-	holds func(meta.Tx, *namespace.Purge) (bool, error)
+	holds func(meta.Tx, *trash.PurgeLimits) (bool, error)
 }
 
 func overLimit(limit uint64) purgeReason {
-	return purgeReason{fmt.Sprintf("the trash is limited to %d entries", limit), true, func(tx meta.Tx, p *namespace.Purge) (bool, error) {
-		all, err := namespace.Trashes(tx)
+	return purgeReason{fmt.Sprintf("the trash is limited to %d entries", limit), true, func(tx meta.Tx, p *trash.PurgeLimits) (bool, error) {
+		all, err := trash.All(tx)
 		var entries uint64
 		for _, t := range all {
 			entries += t.Entries
@@ -154,12 +155,12 @@ func (k *Purger) purgeOldest(ctx context.Context, entries uint64, why purgeReaso
 		if err != nil {
 			return false, err
 		}
-		t, until := namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.Entries > 0 })
+		t, until := trash.Oldest(all, func(t *trash.Info) bool { return t.Entries > 0 })
 		if t == nil {
 			return false, nil
 		}
-		done, err := k.purge(ctx, t, namespace.Purge{Until: until, Entries: entries}, why)
-		if err != nil || done == (namespace.Purged{}) || done.Entries >= entries {
+		done, err := k.purge(ctx, t, trash.PurgeLimits{Until: until, Entries: entries}, why)
+		if err != nil || done == (trash.Purged{}) || done.Entries >= entries {
 			return false, err
 		}
 		entries -= done.Entries
@@ -167,8 +168,8 @@ func (k *Purger) purgeOldest(ctx context.Context, entries uint64, why purgeReaso
 	return true, nil
 }
 
-// purge makes one commit of namespace.PurgeTrash.
-func (k *Purger) purge(ctx context.Context, t *namespace.TrashInfo, p namespace.Purge, why purgeReason) (done namespace.Purged, err error) {
+// purge makes one commit of trash.Purge.
+func (k *Purger) purge(ctx context.Context, t *trash.Info, p trash.PurgeLimits, why purgeReason) (done trash.Purged, err error) {
 	now := k.term.Clock.Now()
 	report, known := k.reports[why.text]
 	if !known {
@@ -179,7 +180,7 @@ func (k *Purger) purge(ctx context.Context, t *namespace.TrashInfo, p namespace.
 		if holds, err := why.holds(tx, &p); !holds || err != nil {
 			return "", err
 		}
-		if done, err = namespace.PurgeTrash(tx, env.Timestamp(), t.ID, p); err != nil {
+		if done, err = trash.Purge(tx, env.Timestamp(), t.ID, p); err != nil {
 			return "", err
 		}
 		log := k.term.Events(tx, nil)
@@ -194,8 +195,8 @@ func (k *Purger) purge(ctx context.Context, t *namespace.TrashInfo, p namespace.
 	})
 	switch {
 	case err != nil:
-		return namespace.Purged{}, err
-	case done == namespace.Purged{}:
+		return trash.Purged{}, err
+	case done == trash.Purged{}:
 	case done.Volume:
 		k.term.Wakeups.Volumes.Notify()
 	case logs:

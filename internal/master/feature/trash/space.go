@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
@@ -52,7 +53,7 @@ type search struct {
 }
 
 // freeSpace examines and purges some items, and reports whether more are to be examined.
-func (k *Purger) freeSpace(ctx context.Context, all []namespace.TrashInfo) (more bool, err error) {
+func (k *Purger) freeSpace(ctx context.Context, all []trash.Info) (more bool, err error) {
 	v, err := k.l.Placement()
 	if err != nil {
 		return false, err
@@ -70,7 +71,7 @@ func (k *Purger) freeSpace(ctx context.Context, all []namespace.TrashInfo) (more
 	var gains []gain
 	if first := items[0]; first.IsVolume {
 		gains = make([]gain, 1)
-		gains[0], err = m.volume(ctx, first, all[slices.IndexFunc(all, func(t namespace.TrashInfo) bool { return t.ID == first.Volume })].Usage.Bytes)
+		gains[0], err = m.volume(ctx, first, all[slices.IndexFunc(all, func(t trash.Info) bool { return t.ID == first.Volume })].Usage.Bytes)
 	} else {
 		gains, err = m.entries(ctx, items)
 	}
@@ -99,7 +100,7 @@ func (k *Purger) shortOfSpace(v *placement.View, m *meter) purgeReason {
 			names = append(names, p.Name)
 		}
 	}
-	return purgeReason{"pool " + strings.Join(names, " or ") + " is short of space", true, func(meta.Tx, *namespace.Purge) (bool, error) {
+	return purgeReason{"pool " + strings.Join(names, " or ") + " is short of space", true, func(meta.Tx, *trash.PurgeLimits) (bool, error) {
 		return slices.ContainsFunc(slices.Collect(maps.Keys(k.shortages(v))), func(fs placement.FileSystemID) bool { return m.needs[fs] != amount{} }), nil
 	}}
 }
@@ -150,8 +151,8 @@ func (k *Purger) searchesFor(n needs) (list []*search) {
 }
 
 // nextItems returns the oldest items of some pools that one of the searches has not passed: either entries, or one volume.
-func (k *Purger) nextItems(all []namespace.TrashInfo, pools map[uint32]bool, searches []*search) (items []namespace.TrashItem, _ error) {
-	var pages [][]namespace.TrashItem
+func (k *Purger) nextItems(all []trash.Info, pools map[uint32]bool, searches []*search) (items []trash.Item, _ error) {
+	var pages [][]trash.Item
 	err := k.l.Read(func(tx meta.Tx) error {
 		for _, t := range all {
 			if !slices.ContainsFunc(t.Reclaimable(), func(p namespace.UsedPool) bool { return pools[p.ID] }) {
@@ -189,12 +190,12 @@ func (k *Purger) nextItems(all []namespace.TrashInfo, pools map[uint32]bool, sea
 
 // choice is an item to purge.
 type choice struct {
-	namespace.TrashItem
+	trash.Item
 	gain
 }
 
 // choose returns the first items that together meet the needs, and advances the searches.
-func (k *Purger) choose(items []namespace.TrashItem, gains []gain, n needs) (chosen []choice) {
+func (k *Purger) choose(items []trash.Item, gains []gain, n needs) (chosen []choice) {
 	for i, item := range items {
 		for fs := range n {
 			passed := k.searches[fs].passed
@@ -213,16 +214,16 @@ func (k *Purger) choose(items []namespace.TrashItem, gains []gain, n needs) (cho
 }
 
 // purgeItems purges the chosen items, and counts their gains as covered. It reports whether it has purged all.
-func (k *Purger) purgeItems(ctx context.Context, all []namespace.TrashInfo, chosen []choice, why purgeReason) (bool, error) {
+func (k *Purger) purgeItems(ctx context.Context, all []trash.Info, chosen []choice, why purgeReason) (bool, error) {
 	for n := range all {
-		var only []namespace.TrashItem
+		var only []trash.Item
 		own := slices.DeleteFunc(slices.Clone(chosen), func(c choice) bool { return c.Volume != all[n].ID })
 		for _, c := range own {
-			only = append(only, c.TrashItem)
+			only = append(only, c.Item)
 		}
 		for len(own) > 0 {
-			done, err := k.purge(ctx, &all[n], namespace.Purge{Only: only}, why)
-			if err != nil || done == (namespace.Purged{}) {
+			done, err := k.purge(ctx, &all[n], trash.PurgeLimits{Only: only}, why)
+			if err != nil || done == (trash.Purged{}) {
 				return false, err
 			}
 			count := max(1, int(done.Entries)) // or the volume

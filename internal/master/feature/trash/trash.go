@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/audit"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -74,16 +74,16 @@ func (k *Purger) Feature() leader.Feature {
 				return startEvent("permanent deletion", m.Path, m.Total)
 			})},
 			{Request: &wire.RestoreVolume{}, Audit: audit.Event(func(tx meta.Tx, m *wire.RestoreVolume) wire.Event {
-				return wire.Event{Kind: wire.EventTrash, Subject: namespace.DeletedVolumeName(tx, m.Volume), What: "deleted volume restored as " + m.Name}
+				return wire.Event{Kind: wire.EventTrash, Subject: trash.DeletedVolumeName(tx, m.Volume), What: "deleted volume restored as " + m.Name}
 			})},
 			{Request: &wire.EraseVolume{}, Wakes: &k.term.Wakeups.Volumes, Audit: audit.Event(func(tx meta.Tx, m *wire.EraseVolume) wire.Event {
-				return wire.Event{Kind: wire.EventTrash, Subject: namespace.DeletedVolumeName(tx, m.Volume), What: "deleted volume erased permanently"}
+				return wire.Event{Kind: wire.EventTrash, Subject: trash.DeletedVolumeName(tx, m.Volume), What: "deleted volume erased permanently"}
 			})},
 		},
 		Tasks: []leader.Task{{Name: "purge the trash", Step: k.step}},
 		Status: func(tx meta.Tx, f *status.Facts) (err error) {
 			f.TrashBytes = *k.sizes.Load()
-			f.Trashes, err = namespace.Trashes(tx)
+			f.Trashes, err = trash.All(tx)
 			return err
 		},
 	}

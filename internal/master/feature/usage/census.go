@@ -10,6 +10,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -66,13 +68,13 @@ type volume struct {
 	// snapshotData is the stored data that only snapshots have.
 	snapshotData uint64
 	snapshotIDs  []uint64 // of all that are not being deleted, in ascending order
-	snapshots    map[uint64]*snapshot
+	snapshots    map[uint64]*snapshotUsage
 }
 
 // browsable reports whether the volume is reported by directory and by owner.
 func (v *volume) browsable() bool { return !v.images && !v.deleted }
 
-type snapshot struct {
+type snapshotUsage struct {
 	name        string // empty for a snapshot that is pending or temporary
 	size, frees uint64
 }
@@ -80,7 +82,7 @@ type snapshot struct {
 type image struct {
 	name                       string
 	size, stored, snapshotData uint64
-	snapshots                  []*snapshot
+	snapshots                  []*snapshotUsage
 }
 
 func newCensus(t *leader.Term, p pool) *census {
@@ -99,7 +101,7 @@ func (c *census) loadVolumes(tx meta.Tx) (inodes uint64, err error) {
 	for _, v := range volumes {
 		c.addVolume(v.ID, &v.Volume, v.Usage)
 	}
-	trashes, err := namespace.Trashes(tx)
+	trashes, err := trash.All(tx)
 	if err != nil {
 		return 0, err
 	}
@@ -120,7 +122,7 @@ func (c *census) loadVolumes(tx meta.Tx) (inodes uint64, err error) {
 			if s.Phase == namespace.SnapshotDeleting {
 				continue
 			}
-			v.snapshotIDs, v.snapshots[s.ID] = append(v.snapshotIDs, s.ID), &snapshot{size: s.Bytes}
+			v.snapshotIDs, v.snapshots[s.ID] = append(v.snapshotIDs, s.ID), &snapshotUsage{size: s.Bytes}
 			if s.Phase == namespace.SnapshotReady && s.Session == 0 {
 				v.snapshots[s.ID].name = v.name + "@" + strings.TrimPrefix(s.Name, "@")
 			}
@@ -131,7 +133,7 @@ func (c *census) loadVolumes(tx meta.Tx) (inodes uint64, err error) {
 }
 
 func (c *census) addVolume(id ashlar.VolumeID, r *namespace.Volume, u namespace.Usage) *volume {
-	v := &volume{root: r.Root, counted: figures{Files: u.Inodes, Size: u.Bytes}, snapshots: map[uint64]*snapshot{}}
+	v := &volume{root: r.Root, counted: figures{Files: u.Inodes, Size: u.Bytes}, snapshots: map[uint64]*snapshotUsage{}}
 	v.name, v.images = ashlar.ImagePool(r.Name)
 	c.volumes[id] = v
 	return v
@@ -139,7 +141,7 @@ func (c *census) addVolume(id ashlar.VolumeID, r *namespace.Volume, u namespace.
 
 // loadImages adds the images, and returns the accounts of their files.
 func (c *census) loadImages(tx meta.Tx) (map[ashlar.Inode]account, error) {
-	all, err := namespace.Images(tx)
+	all, err := filescan.Images(tx)
 	files := map[ashlar.Inode]account{}
 	for _, r := range all {
 		if !c.pool.hasImage(r.Name) {
@@ -148,7 +150,7 @@ func (c *census) loadImages(tx meta.Tx) (map[ashlar.Inode]account, error) {
 		m := &image{name: r.Name, size: r.Size}
 		c.images, files[r.Inode] = append(c.images, m), account{image: m}
 		for _, s := range r.Snapshots {
-			x := &snapshot{name: r.Name + "@" + s.Name, size: s.Size}
+			x := &snapshotUsage{name: r.Name + "@" + s.Name, size: s.Size}
 			m.snapshots, files[s.Inode] = append(m.snapshots, x), account{role: inSnapshot, image: m, frees: &x.frees}
 		}
 	}

@@ -216,7 +216,7 @@ func (l *listing) byImage() {
 
 func (l *listing) bySnapshot() {
 	var all figures
-	list := func(s *snapshot) {
+	list := func(s *snapshotUsage) {
 		if s.name != "" {
 			l.addDeletable(report.UsageSnapshot, s.name, figures{Size: s.size, Stored: s.frees}, s.frees)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -151,7 +152,7 @@ func (s *scan) countInodes() error {
 func (s *scan) countObjects() error {
 	type entry struct{ root, file ashlar.Inode }
 	decode := func(k, v []byte, e *entry) (err error) {
-		e.root, e.file, err = namespace.IndexedFile(k, v)
+		e.root, e.file, err = bucket.IndexedFile(k, v)
 		return err
 	}
 	if err := eachRecord(s, key.KindUnmapped, decode, func(e *entry) error { return s.countObject(e.file, place{e.root, named}) }); err != nil {

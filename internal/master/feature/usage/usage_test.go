@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -101,7 +101,7 @@ func TestTheSnapshotsOfADataVersionNeedNotBeAdjacent(t *testing.T) {
 		one := w.snapshot("one")
 		w.write(file, 0, 40)
 		w.do(&wire.RollbackSnapshot{Volume: w.volume.ID, ID: one, Safety: "safety"})
-		for step := namespace.RollbackMore; step != namespace.RollbackEnded; {
+		for step := snapshot.RollbackMore; step != snapshot.RollbackEnded; {
 			w.l.MustChange(func(tx meta.Tx) (err error) {
 				step, err = meta.ContinueRollback(tx, &w.l.Env, w.volume.ID, 100)
 				return err

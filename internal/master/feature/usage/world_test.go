@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -94,14 +95,14 @@ func (w *world) do(m wire.Message) (reply wire.Message) {
 		env := &namespace.Env{Now: e.Now, Opens: e.Opens, Placer: e.Placer, TrashRetention: e.TrashRetention}
 		evaluate := func() error {
 			b := key.NewBuffer(tx)
-			if reply, _, _, err = namespace.Evaluate(b, env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m}); err == nil {
+			if reply, _, _, err = meta.Namespace.Evaluate(b, env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m}); err == nil {
 				b.Flush()
 			}
 			return err
 		}
-		if need, ok := errors.AsType[*namespace.NeedSnapshot](evaluate()); ok {
-			w.check(namespace.PrepareSnapshot(tx, env.Now, need))
-			s, err := namespace.BeginSnapshot(tx, env.Now, need)
+		if need, ok := errors.AsType[*snapshot.NeedSnapshot](evaluate()); ok {
+			w.check(snapshot.Prepare(tx, env.Now, need))
+			s, err := snapshot.Begin(tx, env.Now, need)
 			w.check(err)
 			env.Sealed = s.ID
 			return evaluate()
@@ -110,7 +111,7 @@ func (w *world) do(m wire.Message) (reply wire.Message) {
 			w.check(namespace.BeginCut(tx, need))
 			env.CutDone = func(ashlar.LayerID, ashlar.Generation) bool { return true }
 			evaluate()
-			w.check(namespace.FinishCut(tx, env.Now, need.Layer))
+			w.check(meta.Namespace.FinishCut(tx, env.Now, need.Layer))
 		}
 		return err
 	})
@@ -142,7 +143,7 @@ func (w *world) clone(source, parent ashlar.Inode, name string) ashlar.Inode {
 func (w *world) write(ino ashlar.Inode, from, to uint64) {
 	w.l.MustChange(func(tx meta.Tx) error {
 		if need := meta.AsNeedCut(namespace.Unshare(tx, ino)); need != nil {
-			return errors.Join(namespace.BeginCut(tx, need), namespace.FinishCut(tx, w.l.Env.Now, need.Layer))
+			return errors.Join(namespace.BeginCut(tx, need), meta.Namespace.FinishCut(tx, w.l.Env.Now, need.Layer))
 		}
 		return nil
 	})
@@ -167,7 +168,7 @@ func (w *world) snapshot(name string) uint64 {
 // deleteSnapshot deletes a snapshot, but merges no layers.
 func (w *world) deleteSnapshot(id uint64) {
 	w.do(&wire.DeleteSnapshot{Volume: w.volume.ID, ID: id})
-	for d := (&namespace.SnapshotDeletion{Volume: w.volume.ID, ID: id}); d != nil; {
+	for d := (&snapshot.Deletion{Volume: w.volume.ID, ID: id}); d != nil; {
 		w.l.MustChange(func(tx meta.Tx) (err error) {
 			d, err = d.Continue(tx, 100)
 			return err

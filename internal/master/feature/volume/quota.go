@@ -64,7 +64,7 @@ func setQuotaEvent(tx meta.Tx, m *wire.SetQuota) wire.Event {
 // getQuotas serves wire.GetQuotas and wire.GetOwnerQuotas without a session, which a scrape would have to write to the log.
 func (f *manager) getQuotas(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
-		reply, _, _, err := namespace.Evaluate(tx, &namespace.Env{}, &namespace.Call{Cred: &ashlar.Cred{Checked: true}, Body: r.Msg})
+		reply, _, _, err := meta.Namespace.Evaluate(tx, &namespace.Env{}, &namespace.Call{Cred: &ashlar.Cred{Checked: true}, Body: r.Msg})
 		return reply, err
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -64,8 +66,8 @@ func collect(tx meta.Tx, f *status.Facts) error {
 		if pool, ok := ashlar.ImagePool(v.Name); ok {
 			v.Images = document.Count(tx, ashlar.ImageDocument(pool, ""))
 		} else {
-			v.Snapshots = namespace.CountSnapshots(tx, v.ID)
-			v.Snapdir, _ = namespace.SnapdirOf(tx, &info) // every operation on the volume reports a damaged root
+			v.Snapshots = snapshot.Count(tx, v.ID)
+			v.Snapdir, _ = snapshot.SnapdirOf(tx, &info) // every operation on the volume reports a damaged root
 		}
 		f.Volumes = append(f.Volumes, v)
 	}
@@ -114,6 +116,6 @@ func (f *manager) origins(_ context.Context, r *rpc.Request) (wire.Message, erro
 
 func (f *manager) findLayerFile(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	return leader.Query(f.l, func(tx meta.Tx) (wire.Message, error) {
-		return namespace.FindLayerFile(tx, r.Msg.(*wire.FindLayerFile))
+		return filescan.FindLayer(tx, r.Msg.(*wire.FindLayerFile))
 	})
 }

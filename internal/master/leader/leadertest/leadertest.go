@@ -56,7 +56,7 @@ func (l *Leader) Do(request wire.Message) (reply wire.Message) {
 	l.t.Helper()
 	l.MustChange(func(tx meta.Tx) (err error) {
 		env := &namespace.Env{Now: l.Env.Now, Opens: l.Env.Opens, Placer: l.Env.Placer, Sealed: l.Env.Sealed, TrashRetention: l.Env.TrashRetention}
-		reply, _, _, err = namespace.Evaluate(tx, env, &namespace.Call{Cred: &ashlar.Cred{}, Body: request})
+		reply, _, _, err = meta.Namespace.Evaluate(tx, env, &namespace.Call{Cred: &ashlar.Cred{}, Body: request})
 		return err
 	})
 	return reply

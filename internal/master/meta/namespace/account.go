@@ -49,7 +49,7 @@ type savepoint struct {
 	quotas   int // length of op.quotaChanges
 }
 
-func (s *savepoint) take(o *op) {
+func (s *savepoint) take(o *Op) {
 	s.accounts, s.marks, s.quotas = s.accounts[:0], len(o.marks), len(o.quotaChanges)
 	s.owners = o.ownerAccounts.clone()
 	for _, a := range o.accounts {
@@ -57,7 +57,7 @@ func (s *savepoint) take(o *op) {
 	}
 }
 
-func (s *savepoint) restore(o *op) {
+func (s *savepoint) restore(o *Op) {
 	o.accounts, o.marks, o.quotaChanges = o.accounts[:len(s.accounts)], o.marks[:s.marks], o.quotaChanges[:s.quotas]
 	o.ownerAccounts = s.owners
 	for n, a := range o.accounts {
@@ -67,8 +67,8 @@ func (s *savepoint) restore(o *op) {
 
 // account returns the account of a project, nil if it is damaged: settle fails
 // then. A client has none.
-func (o *op) account(project uint32) *account {
-	if o.known != nil {
+func (o *Op) account(project uint32) *account {
+	if o.cache != nil {
 		return nil
 	}
 	for _, a := range o.accounts {
@@ -79,16 +79,16 @@ func (o *op) account(project uint32) *account {
 	a := &account{project: project}
 	var err error
 	if project == 0 {
-		_, err = key.Load(o.tx, key.Usage(o.partition, o.volume), &a.Usage)
+		_, err = key.Load(o.Tx, key.Usage(o.partition, o.volume), &a.Usage)
 	} else {
 		ok := false
 		k := key.Quota(o.partition, project)
-		if ok, err = key.Load(o.tx, k, &a.Quota); err == nil && !ok {
-			err = ashlar.E(o.name, ashlar.Corrupt, key.String(k), nil)
+		if ok, err = key.Load(o.Tx, k, &a.Quota); err == nil && !ok {
+			err = ashlar.E(o.Name, ashlar.Corrupt, key.String(k), nil)
 		}
 	}
 	if err != nil {
-		o.damage = err
+		o.Damage = err
 		return nil
 	}
 	a.was = a.Usage
@@ -98,7 +98,7 @@ func (o *op) account(project uint32) *account {
 
 // around calls fn with a project's account and those around it, the volume's
 // last.
-func (o *op) around(project uint32, fn func(*account)) {
+func (o *Op) around(project uint32, fn func(*account)) {
 	for {
 		a := o.account(project)
 		if a == nil {
@@ -114,7 +114,7 @@ func (o *op) around(project uint32, fn func(*account)) {
 
 // add counts inodes and bytes, which may be below zero, towards a project and
 // those around it.
-func (o *op) add(project uint32, inodes, bytes int64) {
+func (o *Op) add(project uint32, inodes, bytes int64) {
 	o.around(project, func(a *account) {
 		a.Inodes += uint64(inodes)
 		a.Bytes += uint64(bytes)
@@ -124,38 +124,38 @@ func (o *op) add(project uint32, inodes, bytes int64) {
 // charge is add for what is new there: it fails, and counts nothing, if that is
 // more than a limit allows. An operation that does not fail has charged before
 // it writes (N-1).
-func (o *op) charge(project uint32, inodes, bytes int64) error {
+func (o *Op) charge(project uint32, inodes, bytes int64) error {
 	o.add(project, inodes, bytes)
 	full := false
 	o.around(project, func(a *account) {
 		full = full || over(a.Inodes, a.was.Inodes, a.InodesLimit) || over(a.Bytes, a.was.Bytes, a.BytesLimit)
 	})
-	if full && !o.done {
+	if full && !o.IgnoreQuotas {
 		o.add(project, -inodes, -bytes)
-		return o.fail(ashlar.Quota, "")
+		return o.Fail(ashlar.Quota, "")
 	}
-	return o.damage
+	return o.Damage
 }
 
 // over tells whether an operation leads, or goes further, beyond a limit.
 func over(n, was, limit uint64) bool { return limit != 0 && n > limit && n > was }
 
-// in says which volume an operation is in. Every operation is in one.
-func (o *op) in(i *Inode) {
+// UseVolumeOf says which volume an operation is in. Every operation is in one.
+func (o *Op) UseVolumeOf(i *Inode) {
 	if o.volume != 0 && o.volume != i.Volume { // only a journal could be
-		o.damage = ashlar.E(o.name, ashlar.IO, "", errors.New("one request cannot change several volumes"))
+		o.Damage = ashlar.E(o.Name, ashlar.IO, "", errors.New("one request cannot change several volumes"))
 	}
 	o.volume, o.partition = i.Volume, ashlar.PartitionOf(i.Attr.Inode)
 }
 
 // limited tells whether any limit on inodes counts for a project.
-func (o *op) limited(project uint32) (yes bool) {
+func (o *Op) limited(project uint32) (yes bool) {
 	o.around(project, func(a *account) { yes = yes || a.InodesLimit > 0 })
 	return yes || o.owners().limitsInodes()
 }
 
-// bytesOf is what an inode counts towards limits of bytes.
-func bytesOf(i *Inode) int64 {
+// BytesOf is what an inode counts towards limits of bytes.
+func BytesOf(i *Inode) int64 {
 	if i.Attr.Type == ashlar.TypeFile && !IsTemporaryClone(i) {
 		return int64(i.Attr.Size)
 	}
@@ -163,7 +163,7 @@ func bytesOf(i *Inode) int64 {
 }
 
 // chargeAll is charge for the project, the user and the group of an inode.
-func (o *op) chargeAll(a *ashlar.Attr, inodes, bytes int64) error {
+func (o *Op) chargeAll(a *ashlar.Attr, inodes, bytes int64) error {
 	if err := o.owners().checkBothFit(a, inodes, bytes); err != nil {
 		return err
 	}
@@ -174,22 +174,22 @@ func (o *op) chargeAll(a *ashlar.Attr, inodes, bytes int64) error {
 	return nil
 }
 
-// count adds an inode to the usage of its project, user and group, whatever their limits. A sign of -1 subtracts it.
-func (o *op) count(i *Inode, sign int64) {
-	o.in(i)
-	o.add(i.Attr.Project, sign, sign*bytesOf(i))
-	o.owners().addToOwners(&i.Attr, sign, sign*bytesOf(i))
+// Count adds an inode to the usage of its project, user and group, whatever their limits. A sign of -1 subtracts it.
+func (o *Op) Count(i *Inode, sign int64) {
+	o.UseVolumeOf(i)
+	o.add(i.Attr.Project, sign, sign*BytesOf(i))
+	o.owners().addToOwners(&i.Attr, sign, sign*BytesOf(i))
 }
 
 // countNew counts the inode that newInode is about to make in a directory.
-func (o *op) countNew(dir *Inode) error {
-	o.in(dir)
-	return o.chargeAll(&ashlar.Attr{Inode: o.given, Project: dir.Attr.Project, UID: o.cred.UID, GID: o.groupIn(dir)}, 1, 0)
+func (o *Op) countNew(dir *Inode) error {
+	o.UseVolumeOf(dir)
+	return o.chargeAll(&ashlar.Attr{Inode: o.given, Project: dir.Attr.Project, UID: o.Cred.UID, GID: o.GroupIn(dir)}, 1, 0)
 }
 
 // countGone counts an inode that is removed.
-func (o *op) countGone(i *Inode) {
-	o.count(i, -1)
+func (o *Op) countGone(i *Inode) {
+	o.Count(i, -1)
 	if p := i.Attr.Project; p != 0 && i.Attr.Type == ashlar.TypeDir {
 		if a := o.account(p); a != nil && a.Dir == i.Attr.Inode {
 			a.Dir = 0
@@ -197,15 +197,15 @@ func (o *op) countGone(i *Inode) {
 	}
 }
 
-// setSize changes the size of a regular file and counts it (N-5). It fails if
+// SetSize changes the size of a regular file and counts it (N-5). It fails if
 // there is no room for that; the record alone is changed, which the caller
 // writes.
-func (o *op) setSize(i *Inode, size uint64) error {
+func (o *Op) SetSize(i *Inode, size uint64) error {
 	if size == i.Attr.Size {
 		return nil
 	}
-	o.in(i)
-	if !IsTemporaryClone(i) { // as in bytesOf
+	o.UseVolumeOf(i)
+	if !IsTemporaryClone(i) { // as in BytesOf
 		if err := o.chargeAll(&i.Attr, 0, int64(size)-int64(i.Attr.Size)); err != nil {
 			return err
 		}
@@ -214,34 +214,22 @@ func (o *op) setSize(i *Inode, size uint64) error {
 	return nil
 }
 
-// settle writes the accounts. It comes last, and fails only on a damaged
-// record.
-func (o *op) settle() error {
-	if err := o.quota().setMarks(); err != nil {
+// ChargeTo moves a file without a name to the quota of a directory.
+func (o *Op) ChargeTo(i, dir *Inode) error {
+	if i.Attr.Project == dir.Attr.Project {
+		return nil
+	}
+	o.add(i.Attr.Project, -1, -BytesOf(i))
+	i.Attr.Project = dir.Attr.Project
+	return o.charge(i.Attr.Project, 1, BytesOf(i))
+}
+
+// CheckQuotas fails if some bytes would exceed a quota of a directory or of the calling user. It counts
+// nothing. It ignores group quotas, because a file's group depends on its final directory.
+func (o *Op) CheckQuotas(dir *Inode, bytes int64) error {
+	if err := o.charge(dir.Attr.Project, 0, bytes); err != nil {
 		return err
 	}
-	if err := o.summaries().updateSummaries(); err != nil {
-		return err
-	}
-	o.trash().storeTrash()
-	o.owners().storeOwners()
-	for _, a := range o.accounts {
-		if !a.changed && a.Usage == a.was || o.damage != nil {
-			continue
-		}
-		k := key.Usage(o.partition, o.volume)
-		if a.project != 0 {
-			k = key.Quota(o.partition, a.project)
-		}
-		switch {
-		case a.Inodes == 0 && a.Dir == 0: // the root counts: a volume is gone with its last inode
-			o.tx.Delete(k)
-		case a.project == 0:
-			key.Store(o.tx, k, &a.Usage)
-		default:
-			key.Store(o.tx, k, &a.Quota)
-		}
-	}
-	o.accounts = o.accounts[:0]
-	return o.damage
+	o.add(dir.Attr.Project, 0, -bytes)
+	return o.owners().checkFits(wire.QuotaOwner{ID: o.Cred.UID}, 0, bytes)
 }

@@ -12,7 +12,7 @@ import (
 var aclFlags = map[string]uint8{acl.Access: ashlar.HasACL, acl.Default: ashlar.HasDefaultACL}
 
 // aclOf reads a list of an inode, nil if it has none.
-func (o *op) aclOf(i *Inode, name string) (acl.List, error) {
+func (o *Op) aclOf(i *Inode, name string) (acl.List, error) {
 	if i.Attr.Flags&aclFlags[name] == 0 {
 		return nil, nil
 	}
@@ -22,14 +22,14 @@ func (o *op) aclOf(i *Inode, name string) (acl.List, error) {
 	}
 	l, err := acl.Parse(x.Value)
 	if err != nil {
-		return nil, ashlar.E(o.name, ashlar.Corrupt, key.String(key.Xattr(i.Attr.Inode, name)), err)
+		return nil, ashlar.E(o.Name, ashlar.Corrupt, key.String(key.Xattr(i.Attr.Inode, name)), err)
 	}
 	return l, nil
 }
 
-// storeACL writes a list of an inode or, if it is empty, removes it. The
+// StoreACL writes a list of an inode or, if it is empty, removes it. The
 // caller writes the inode.
-func (o *op) storeACL(i *Inode, name string, l acl.List) {
+func (o *Op) StoreACL(i *Inode, name string, l acl.List) {
 	had := i.Attr.Flags&aclFlags[name] != 0
 	switch {
 	case len(l) > 0:
@@ -47,17 +47,17 @@ func (o *op) storeACL(i *Inode, name string, l acl.List) {
 // setACL evaluates the setting of a list; an empty one removes it. A list for
 // access decides the mode, and is kept only if it says more. It tells whether
 // anything is different now; the caller writes the inode.
-func (o *op) setACL(i *Inode, name string, value []byte, killSetgid bool) (changed bool, err error) {
+func (o *Op) setACL(i *Inode, name string, value []byte, killSetgid bool) (changed bool, err error) {
 	l, err := acl.Parse(value)
 	switch {
 	case i.Attr.Type == ashlar.TypeSymlink:
-		return false, o.fail(ashlar.Unsupported, name)
+		return false, o.Fail(ashlar.Unsupported, name)
 	case err != nil:
-		return false, ashlar.E(o.name, ashlar.Invalid, name, err)
-	case !o.owns(i):
-		return false, o.fail(ashlar.NotOwner, name)
+		return false, ashlar.E(o.Name, ashlar.Invalid, name, err)
+	case !o.Owns(i):
+		return false, o.Fail(ashlar.NotOwner, name)
 	case name == acl.Default && i.Attr.Type != ashlar.TypeDir && len(l) > 0:
-		return false, o.reject(ashlar.Permission, "only a directory can have a default ACL")
+		return false, o.Reject(ashlar.Permission, "only a directory can have a default ACL")
 	}
 	old, err := o.aclOf(i, name)
 	if err != nil {
@@ -66,7 +66,7 @@ func (o *op) setACL(i *Inode, name string, value []byte, killSetgid bool) (chang
 	mode := i.Attr.Mode
 	if name == acl.Access && len(l) > 0 {
 		i.Attr.Mode = i.Attr.Mode&^ashlar.ModePerm | l.Mode()
-		if killSetgid || !o.cred.Checked && o.cred.UID != 0 && !o.cred.Has(i.Attr.GID) {
+		if killSetgid || !o.Cred.Checked && o.Cred.UID != 0 && !o.Cred.Has(i.Attr.GID) {
 			i.Attr.Mode &^= ashlar.ModeSetgid
 		}
 		if l.Plain() {
@@ -76,13 +76,13 @@ func (o *op) setACL(i *Inode, name string, value []byte, killSetgid bool) (chang
 	if slices.Equal(l, old) {
 		return i.Attr.Mode != mode, nil
 	}
-	o.storeACL(i, name, l)
+	o.StoreACL(i, name, l)
 	return true, nil
 }
 
-// inheritACL gives a new inode the lists that its directory has for it, and
+// InheritACL gives a new inode the lists that its directory has for it, and
 // takes the umask from its mode if there are none.
-func (o *op) inheritACL(i *Inode, dir *Inode, umask uint16) error {
+func (o *Op) InheritACL(i *Inode, dir *Inode, umask uint16) error {
 	if i.Attr.Type == ashlar.TypeSymlink {
 		return nil
 	}
@@ -95,22 +95,22 @@ func (o *op) inheritACL(i *Inode, dir *Inode, umask uint16) error {
 		return nil
 	}
 	if i.Attr.Type == ashlar.TypeDir {
-		o.storeACL(i, acl.Default, l)
+		o.StoreACL(i, acl.Default, l)
 	}
 	i.Attr.Mode = l.Inherit(i.Attr.Mode)
 	if !l.Plain() {
-		o.storeACL(i, acl.Access, l)
+		o.StoreACL(i, acl.Access, l)
 	}
 	return nil
 }
 
 // chmodACL lets a list follow a change of the mode.
-func (o *op) chmodACL(i *Inode) error {
+func (o *Op) chmodACL(i *Inode) error {
 	l, err := o.aclOf(i, acl.Access)
 	if err != nil || l == nil {
 		return err
 	}
 	l.Chmod(i.Attr.Mode)
-	o.storeACL(i, acl.Access, l)
+	o.StoreACL(i, acl.Access, l)
 	return nil
 }

@@ -82,7 +82,7 @@ func Ancestries(tx key.Tx, groups map[ashlar.PGID]bool, cursor []byte) (page map
 		keys = append(keys, slices.Clone(k))
 		return len(keys) <= wire.AncestriesMax
 	})
-	o, work := &op{tx: tx, name: "list the layers of files"}, 0
+	o, work := &Op{Tx: tx, Name: "list the layers of files"}, 0
 	page = map[ashlar.PGID][]wire.Ancestry{}
 	for n, k := range keys {
 		if n == wire.AncestriesMax || work >= ancestryWork {
@@ -108,9 +108,9 @@ func Ancestries(tx key.Tx, groups map[ashlar.PGID]bool, cursor []byte) (page map
 
 // ancestry returns the layers that were merged into a layer, and the layer below it in each group. That
 // is 0 for a group that has only merged layers below it.
-func (o *op) ancestry(id ashlar.LayerID) (parents map[ashlar.PGID]ashlar.LayerID, merged []ashlar.LayerID, err error) {
+func (o *Op) ancestry(id ashlar.LayerID) (parents map[ashlar.PGID]ashlar.LayerID, merged []ashlar.LayerID, err error) {
 	var h mergeHistory
-	_, historyErr := key.Load(o.tx, key.Merged(id), &h)
+	_, historyErr := key.Load(o.Tx, key.Merged(id), &h)
 	own, _, err := o.layer(id)
 	if err = errors.Join(err, historyErr); err != nil {
 		return nil, nil, err
@@ -130,7 +130,7 @@ func (o *op) ancestry(id ashlar.LayerID) (parents map[ashlar.PGID]ashlar.LayerID
 			return nil, nil, err
 		}
 		add(below, l.Groups)
-		_, merging = o.tx.Get(key.Merge(below))
+		_, merging = o.Tx.Get(key.Merge(below))
 		below = l.Parent
 	}
 	add(0, h.Groups)
@@ -140,7 +140,7 @@ func (o *op) ancestry(id ashlar.LayerID) (parents map[ashlar.PGID]ashlar.LayerID
 // RepeatMerge puts the merged layer id back below the layer that has its data, so that the leader
 // merges it again in group g. It does nothing if that layer was deleted meanwhile.
 func RepeatMerge(tx key.Tx, g ashlar.PGID, id, into ashlar.LayerID) error {
-	o := &op{tx: tx, name: "repeat merge"}
+	o := &Op{Tx: tx, Name: "repeat merge"}
 	upper, ok, err := o.layer(into)
 	if err == nil && !ok {
 		upper.Inode, ok, err = o.soleOwner(into)
@@ -167,25 +167,25 @@ func RepeatMerge(tx key.Tx, g ashlar.PGID, id, into ashlar.LayerID) error {
 }
 
 // soleOwner returns the file whose only layer has a merge history, if that file still has the layer.
-func (o *op) soleOwner(id ashlar.LayerID) (ino ashlar.Inode, ok bool, err error) {
+func (o *Op) soleOwner(id ashlar.LayerID) (ino ashlar.Inode, ok bool, err error) {
 	var h mergeHistory
 	var i Inode
-	if ok, err = key.Load(o.tx, key.Merged(id), &h); ok && err == nil {
-		ok, err = key.Load(o.tx, key.Inode(h.Inode), &i)
+	if ok, err = key.Load(o.Tx, key.Merged(id), &h); ok && err == nil {
+		ok, err = key.Load(o.Tx, key.Inode(h.Inode), &i)
 	}
 	return h.Inode, ok && i.Object.Layer == id, err
 }
 
 // insertLayer links a layer that is to be merged in right below another, and returns its record.
-func (o *op) insertLayer(id, into ashlar.LayerID, upper *Layer) (Layer, error) {
+func (o *Op) insertLayer(id, into ashlar.LayerID, upper *Layer) (Layer, error) {
 	var pending Deletion // it follows the merge again
-	if _, err := key.Load(o.tx, key.Deletion(id), &pending); err != nil {
+	if _, err := key.Load(o.Tx, key.Deletion(id), &pending); err != nil {
 		return Layer{}, err
 	}
-	o.tx.Delete(key.Deletion(id))
+	o.Tx.Delete(key.Deletion(id))
 	l := Layer{Parent: upper.Parent, Children: []ashlar.LayerID{into}, Groups: pending.Groups}
 	upper.Parent = id
-	key.Store(o.tx, key.Layer(into), upper)
-	key.StoreMark(o.tx, key.Merge(id))
+	key.Store(o.Tx, key.Layer(into), upper)
+	key.StoreMark(o.Tx, key.Merge(id))
 	return l, o.replaceChild(l.Parent, into, id)
 }

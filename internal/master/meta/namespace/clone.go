@@ -12,56 +12,56 @@ import (
 // clone evaluates wire.Clone. If the source has data its layer is frozen first,
 // which is a cut that cuts nothing (NeedCut): the source goes on with a layer
 // over it, and the clone gets another.
-func (o *op) clone(m *wire.Clone) (wire.Message, error) {
-	o.name = "clone"
-	src, err := o.file(m.Source)
+func (o *Op) clone(m *wire.Clone) (wire.Message, error) {
+	o.Name = "clone"
+	src, err := o.File(m.Source)
 	if err != nil {
 		return nil, err
 	}
-	if err := o.may(src, mayRead); err != nil {
+	if err := o.CheckAccess(src, MayRead); err != nil {
 		return nil, err
 	}
-	dir, err := o.directory(m.Parent)
+	dir, err := o.Directory(m.Parent)
 	if err != nil {
 		return nil, err
 	}
 	if special(m.Name) {
-		return nil, o.fail(ashlar.Exist, m.Name)
+		return nil, o.Fail(ashlar.Exist, m.Name)
 	}
-	if err := o.checkName(m.Name); err != nil {
+	if err := o.CheckName(m.Name); err != nil {
 		return nil, err
 	}
 	if src.Volume != dir.Volume {
-		return nil, o.fail(ashlar.CrossVolume, "")
+		return nil, o.Fail(ashlar.CrossVolume, "")
 	}
-	d, ok, err := o.find(dir, m.Name)
+	d, ok, err := o.Find(dir, m.Name)
 	switch {
 	case err != nil:
 		return nil, err
 	case !ok:
 		return o.cloneNew(m, src, dir)
 	case !m.Replace:
-		return nil, o.fail(ashlar.Exist, m.Name)
+		return nil, o.Fail(ashlar.Exist, m.Name)
 	case d.Type == ashlar.TypeDir:
-		return nil, o.fail(ashlar.IsDir, m.Name)
-	case Shared(o.tx, d.Inode):
-		return nil, o.reject(ashlar.Busy, "the destination file is open")
+		return nil, o.Fail(ashlar.IsDir, m.Name)
+	case Shared(o.Tx, d.Inode):
+		return nil, o.Reject(ashlar.Busy, "the destination file is open")
 	}
 	return o.cloneOver(src, d.Inode)
 }
 
 // cloneInto evaluates wire.CloneInto.
-func (o *op) cloneInto(m *wire.CloneInto) (wire.Message, error) {
-	o.name = "clone"
-	src, err := o.file(m.Source)
+func (o *Op) cloneInto(m *wire.CloneInto) (wire.Message, error) {
+	o.Name = "clone"
+	src, err := o.File(m.Source)
 	if err != nil {
 		return nil, err
 	}
-	if err := o.may(src, mayRead); err != nil {
+	if err := o.CheckAccess(src, MayRead); err != nil {
 		return nil, err
 	}
-	if dst, err := o.file(m.Target); err == nil && dst.Volume == src.Volume { // cloneOver refuses other targets
-		if err := o.pools().checkSamePool(src, dst); err != nil {
+	if dst, err := o.File(m.Target); err == nil && dst.Volume == src.Volume { // cloneOver refuses other targets
+		if err := o.CheckSamePool(src, dst); err != nil {
 			return nil, err
 		}
 	}
@@ -69,18 +69,18 @@ func (o *op) cloneInto(m *wire.CloneInto) (wire.Message, error) {
 }
 
 // cloneNew makes a file with the source's data.
-func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
-	if err := o.mayCreate(dir); err != nil {
+func (o *Op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
+	if err := o.CheckCreate(dir); err != nil {
 		return nil, err
 	}
 	if err := o.countClone(src, dir); err != nil {
 		return nil, err
 	}
-	from, err := o.snapshots().cloneSource(src)
+	from, err := o.Snapshots().cloneSource(src)
 	if err != nil {
 		return nil, err
 	}
-	heads, err := o.freeze(from)
+	tops, err := o.freeze(from)
 	if err != nil {
 		return nil, err
 	}
@@ -88,14 +88,13 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := o.share(from, i, heads); err != nil {
+	if err := o.share(from, i, tops); err != nil {
 		return nil, err
 	}
-	cookie := o.addName(dir, m.Name, i)
-	o.attach(i, dir.Attr.Inode, cookie, true)
-	o.put(i)
-	o.put(dir)
-	o.say("clone").sayInode(m.Source).say("to").sayName(m.Parent, m.Name).say("inode").sayInode(i.Attr.Inode)
+	o.AddLink(dir, m.Name, i, true)
+	o.Put(i)
+	o.Put(dir)
+	o.Log("clone").Inode(m.Source).Text("to").Name(m.Parent, m.Name).Text("inode").Inode(i.Attr.Inode)
 	e := o.entry(i)
 	e.Created = true
 	return e, nil
@@ -103,67 +102,67 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 
 // countClone counts the inode that copyInode is about to make. Root's clone keeps the source's owners.
 // Like root's chown, it may exceed their quotas.
-func (o *op) countClone(src, dir *Inode) error {
-	o.in(dir)
-	a := &ashlar.Attr{Project: dir.Attr.Project, UID: o.cred.UID, GID: o.cred.GID}
+func (o *Op) countClone(src, dir *Inode) error {
+	o.UseVolumeOf(dir)
+	a := &ashlar.Attr{Project: dir.Attr.Project, UID: o.Cred.UID, GID: o.Cred.GID}
 	if o.keepsOwner(src) {
 		a.UID, a.GID = src.Attr.UID, src.Attr.GID
 	}
-	if o.cred.UID != 0 {
-		return o.chargeAll(a, 1, bytesOf(src))
+	if o.Cred.UID != 0 {
+		return o.chargeAll(a, 1, BytesOf(src))
 	}
-	o.owners().addToOwners(a, 1, bytesOf(src))
-	return o.charge(a.Project, 1, bytesOf(src))
+	o.owners().addToOwners(a, 1, BytesOf(src))
+	return o.charge(a.Project, 1, BytesOf(src))
 }
 
 // keepsOwner reports whether the caller's clone of a file has the file's user and group.
-func (o *op) keepsOwner(src *Inode) bool { return o.cred.UID == 0 || o.cred.UID == src.Attr.UID }
+func (o *Op) keepsOwner(src *Inode) bool { return o.Cred.UID == 0 || o.Cred.UID == src.Attr.UID }
 
 // cloneOver gives a file the source's data in place of its own.
-func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
-	i, err := o.settledFile(ino)
+func (o *Op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
+	i, err := o.changeableFile(ino)
 	if err != nil {
 		return nil, err
 	}
-	if err := o.may(i, mayWrite); err != nil {
+	if err := o.CheckAccess(i, MayWrite); err != nil {
 		return nil, err
 	}
 	switch {
 	case i.Volume != src.Volume:
-		return nil, o.fail(ashlar.CrossVolume, "")
+		return nil, o.Fail(ashlar.CrossVolume, "")
 	case i.Attr.Inode == src.Attr.Inode:
-		return nil, o.reject(ashlar.Invalid, "the source and the destination are the same file")
-	case o.env.Opens.OpenElsewhere(i.Attr.Inode, o.session):
-		return nil, o.reject(ashlar.Busy, "the destination file is open on another client") // a late write would be lost
+		return nil, o.Reject(ashlar.Invalid, "the source and the destination are the same file")
+	case o.Env.Opens.OpenElsewhere(i.Attr.Inode, o.Session):
+		return nil, o.Reject(ashlar.Busy, "the destination file is open on another client") // a late write would be lost
 	}
-	if err := o.setSize(i, src.Attr.Size); err != nil {
+	if err := o.SetSize(i, src.Attr.Size); err != nil {
 		return nil, err
 	}
-	from, err := o.snapshots().cloneSource(src)
+	from, err := o.Snapshots().cloneSource(src)
 	if err != nil {
 		return nil, err
 	}
 	if from.Attr.Inode == ino { // a snapshot of the same file, which still shares its data
-		return nil, o.snapshots().unshare(i)
+		return nil, o.Snapshots().unshare(i)
 	}
-	heads, err := o.freeze(from)
+	tops, err := o.freeze(from)
 	if err != nil {
 		return nil, err
 	}
 	o.discard(i)
-	if err := o.share(from, i, heads); err != nil {
+	if err := o.share(from, i, tops); err != nil {
 		return nil, err
 	}
 	o.contentChanged(i)
-	o.touch(i)
-	o.put(i)
-	o.say("clone").sayInode(src.Attr.Inode).say("over").sayInode(i.Attr.Inode)
+	o.Touch(i)
+	o.Put(i)
+	o.Log("clone").Inode(src.Attr.Inode).Text("over").Inode(i.Attr.Inode)
 	return o.named(i), nil
 }
 
 // freeze returns the layers that are ready to lie over that of a file, or fails
 // with the NeedCut that makes them so. Of a file without data there are none.
-func (o *op) freeze(i *Inode) ([]ashlar.LayerID, error) {
+func (o *Op) freeze(i *Inode) ([]ashlar.LayerID, error) {
 	if !i.Cutting {
 		if i.Attr.Size == 0 || len(i.Object.Layout.Segments) == 0 {
 			return nil, nil
@@ -177,10 +176,10 @@ func (o *op) freeze(i *Inode) ([]ashlar.LayerID, error) {
 	if err := o.loadCut(i, &r); err != nil {
 		return nil, err
 	}
-	if len(r.Heads) == 0 || o.env.CutDone == nil || !o.env.CutDone(i.Object.Layer, r.Gen) {
+	if len(r.Tops) == 0 || o.Env.CutDone == nil || !o.Env.CutDone(i.Object.Layer, r.Gen) {
 		return nil, pendingNeed(i, &r)
 	}
-	return r.Heads, nil
+	return r.Tops, nil
 }
 
 // StackMax is the most layers that lie under that of a file: reading a hole asks each of
@@ -188,14 +187,14 @@ func (o *op) freeze(i *Inode) ([]ashlar.LayerID, error) {
 const StackMax = 1024
 
 // mayFreeze fails if there are as many layers under one as may be.
-func (o *op) mayFreeze(id ashlar.LayerID) error {
+func (o *Op) mayFreeze(id ashlar.LayerID) error {
 	for n := 1; ; n++ {
 		l, ok, err := o.layer(id)
 		if err != nil || !ok || l.Parent == 0 {
 			return err
 		}
 		if n == StackMax {
-			return o.reject(ashlar.TooManyLinks, "the file has too many snapshots or clones, including those in the trash, or too many deleted snapshots are still being merged")
+			return o.Reject(ashlar.TooManyLinks, "the file has too many snapshots or clones, including those in the trash, or too many deleted snapshots are still being merged")
 		}
 		id = l.Parent
 	}
@@ -203,77 +202,85 @@ func (o *op) mayFreeze(id ashlar.LayerID) error {
 
 // newFreeze is the NeedCut of a freeze. BeginCut chooses the layers that will
 // lie over the file's.
-func newFreeze(i *Inode, gen ashlar.Generation, heads []ashlar.LayerID) *NeedCut {
+func newFreeze(i *Inode, gen ashlar.Generation, tops []ashlar.LayerID) *NeedCut {
 	n := &NeedCut{
-		Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: gen, Size: i.Attr.Size, Freeze: true, Pending: len(heads) > 0,
+		Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: gen, Size: i.Attr.Size, Freeze: true, Pending: len(tops) > 0,
 	}
 	for _, g := range i.Object.Layout.AllGroups() {
-		n.Cuts = append(n.Cuts, wire.Cut{Group: g, Layer: n.Layer, Gen: gen, Heads: heads})
+		n.Cuts = append(n.Cuts, wire.Cut{Group: g, Layer: n.Layer, Gen: gen, Heads: tops})
 	}
 	return n
 }
 
 // share ends the freeze of a file: it goes on with the first head, and another
 // file gets the second. Without heads there was no data to freeze.
-func (o *op) share(src, to *Inode, heads []ashlar.LayerID) error {
+func (o *Op) share(src, to *Inode, tops []ashlar.LayerID) error {
 	to.Object = wire.Object{Gen: 1, Layout: src.Object.Layout}
-	if len(heads) == 0 {
+	if len(tops) == 0 {
 		place, err := o.pools().destinationOf(src)
 		if err != nil {
 			return err
 		}
 		p := ashlar.PartitionOf(to.Attr.Inode)
-		id, err := key.Next(o.tx, p, key.CounterID)
+		id, err := key.Next(o.Tx, p, key.CounterID)
 		to.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id), place)
 		return err
 	}
-	if err := o.stack(src, heads, to.Attr.Inode); err != nil {
+	if err := o.stack(src, tops, to.Attr.Inode); err != nil {
 		return err
 	}
-	to.Object.Layer = heads[1]
-	o.thaw(src, heads)
-	o.put(src)
+	to.Object.Layer = tops[1]
+	o.switchToTop(src, tops)
+	o.Put(src)
 	return nil
 }
 
-// thaw lets a file go on with the layer over its frozen one.
-func (o *op) thaw(i *Inode, heads []ashlar.LayerID) {
-	o.tx.Delete(key.Cut(i.Object.Layer))
-	i.Object.Layer, i.Object.Gen, i.Cutting = heads[0], 1, false
+// switchToTop lets a file go on with the layer over its frozen one.
+func (o *Op) switchToTop(i *Inode, tops []ashlar.LayerID) {
+	o.Tx.Delete(key.Cut(i.Object.Layer))
+	i.Object.Layer, i.Object.Gen, i.Cutting = tops[0], 1, false
 }
 
 // endFreeze ends a freeze that has made no clone. The second head passes to a restore's pending copy,
 // to an old S3 version, or to the snapshots that share the file's data. Otherwise it is deleted.
-func (o *op) endFreeze(i *Inode, r *cutRecord) error {
-	if to, err := o.takePendingCopy(r.Heads); err != nil {
+func (o *Op) endFreeze(i *Inode, r *cutRecord) error {
+	if to, err := o.takePendingCopy(r.Tops); err != nil {
 		return err
 	} else if to != nil {
-		err := o.share(i, to, r.Heads)
+		err := o.share(i, to, r.Tops)
 		o.pools().useLayout(to)
-		o.put(to)
+		o.Put(to)
 		return err
 	}
 	if r.KeepsVersion {
-		if kept, err := o.buckets().keepVersion(i, r.Heads); kept || err != nil {
+		tops := r.Tops
+		newClone := func() (*Inode, error) { // no quota refuses it
+			clone, err := o.cloneFrozen(i, tops)
+			if err == nil {
+				o.Count(clone, 1)
+			}
+			return clone, err
+		}
+		if kept, err := o.hooks().KeepVersion(o, i, newClone); kept || err != nil {
 			return err
 		}
 	}
 	groups := i.Object.Layout.AllGroups()
-	if err := o.stack(i, r.Heads, 0); err != nil {
+	if err := o.stack(i, r.Tops, 0); err != nil {
 		return err
 	}
-	o.thaw(i, r.Heads)
-	passed, err := o.snapshots().passToHolder(i, wire.Object{Layer: r.Heads[1], Gen: 1, Layout: i.Object.Layout})
-	if o.put(i); passed || err != nil {
+	o.switchToTop(i, r.Tops)
+	passed, err := o.Snapshots().passToHolder(i, wire.Object{Layer: r.Tops[1], Gen: 1, Layout: i.Object.Layout})
+	if o.Put(i); passed || err != nil {
 		return err
 	}
-	return o.drop(r.Heads[1], groups)
+	return o.drop(r.Tops[1], groups)
 }
 
 // copyInode makes the inode of a clone: whose it is, its mode and attributes are
 // the source's as far as the caller could set them. A clone in another group, or without
 // the source's ACL, loses the permissions that would admit further users.
-func (o *op) copyInode(src, dir *Inode) (*Inode, error) {
+func (o *Op) copyInode(src, dir *Inode) (*Inode, error) {
 	p := ashlar.PartitionOf(dir.Attr.Inode)
 	id, err := o.numbers(p, 1)
 	if err != nil {
@@ -282,14 +289,14 @@ func (o *op) copyInode(src, dir *Inode) (*Inode, error) {
 	i := &Inode{Volume: src.Volume, Attr: src.Attr}
 	a := &i.Attr
 	a.Inode, a.Gen, a.Nlink, a.Project, a.Version = ashlar.InPartition[ashlar.Inode](p, id), 1, 1, dir.Attr.Project, 1
-	a.Ctime, a.Btime = o.env.Now, o.env.Now
+	a.Ctime, a.Btime = o.Env.Now, o.Env.Now
 	a.Flags &^= ashlar.Linkable | ashlar.HasCapability | ashlar.Denied | ashlar.WriteOnce | ashlar.Held
 	owner := o.keepsOwner(src)
 	if !owner {
-		a.UID, a.GID = o.cred.UID, o.cred.GID
+		a.UID, a.GID = o.Cred.UID, o.Cred.GID
 		a.Mode &^= ashlar.ModeSetuid | ashlar.ModeSetgid
 		a.Flags &^= ashlar.HasACL
-		a.Mode = acl.Permissions{GID: a.GID, Mode: a.Mode}.LimitedTo(o.permissionsOf(src).ofOthers())
+		a.Mode = acl.Permissions{GID: a.GID, Mode: a.Mode}.LimitedTo(o.PermissionsOf(src).OfOthers())
 	}
 	o.copyXattrs(src, i, owner)
 	return i, nil
@@ -297,7 +304,7 @@ func (o *op) copyInode(src, dir *Inode) (*Inode, error) {
 
 // copyXattrs copies the attributes that the caller could set on a file that is
 // its own; access control lists only if it was before.
-func (o *op) copyXattrs(src, to *Inode, owner bool) {
+func (o *Op) copyXattrs(src, to *Inode, owner bool) {
 	if src.Xattrs == 0 && src.Attr.Flags&ashlar.HasACL == 0 {
 		return
 	}
@@ -307,18 +314,45 @@ func (o *op) copyXattrs(src, to *Inode, owner bool) {
 	}
 	var all []pair
 	lo, hi := key.Range64(key.KindXattr, src.Attr.Inode)
-	o.tx.Scan(lo, hi, func(k, v []byte) bool {
+	o.Tx.Scan(lo, hi, func(k, v []byte) bool {
 		name := string(k[len(lo):])
-		if o.cred.UID == 0 || strings.HasPrefix(name, "user.") || owner && (aclFlags[name] != 0 || name == acl.Windows) {
+		if o.Cred.UID == 0 || strings.HasPrefix(name, "user.") || owner && (aclFlags[name] != 0 || name == acl.Windows) {
 			all = append(all, pair{name, append([]byte(nil), v...)})
 		}
 		return true
 	})
 	for _, x := range all {
-		o.set(key.Xattr(to.Attr.Inode, x.name), x.value)
+		o.SetKey(key.Xattr(to.Attr.Inode, x.name), x.value)
 		to.Xattrs++
 		if x.name == capability {
 			to.Attr.Flags |= ashlar.HasCapability
 		}
 	}
+}
+
+// NeedVersionFreeze returns the NeedCut of a freeze that ends with BucketHooks.KeepVersion.
+func (o *Op) NeedVersionFreeze(i *Inode) error {
+	if i.Cutting {
+		var r cutRecord
+		if err := o.loadCut(i, &r); err != nil {
+			return err
+		}
+		return pendingNeed(i, &r)
+	}
+	if err := o.mayFreeze(i.Object.Layer); err != nil {
+		return err
+	}
+	n := newFreeze(i, i.Object.Gen+1, nil)
+	n.KeepsVersion = true
+	return n
+}
+
+// RevokeGrants moves a file to a new layer. Write grants do not expire, but they name the old
+// layer, which is frozen. It fails with a NeedCut until every group has frozen it.
+func (o *Op) RevokeGrants(i *Inode) error {
+	tops, err := o.freeze(i)
+	if err != nil || len(tops) == 0 {
+		return err
+	}
+	return o.endFreeze(i, &cutRecord{Tops: tops})
 }

@@ -22,21 +22,21 @@ func (*NeedFreezes) Error() string { return "the images must first be frozen" }
 func (*NeedFreezes) Unwrap() error { return ashlar.NotReady }
 
 // cloneTogether evaluates wire.CloneTogether.
-func (o *op) cloneTogether(m *wire.CloneTogether) (wire.Message, error) {
-	o.name = "clone"
+func (o *Op) cloneTogether(m *wire.CloneTogether) (wire.Message, error) {
+	o.Name = "clone"
 	need := new(NeedFreezes)
 	for n, c := range m.List {
-		src, err := o.file(c.Source)
+		src, err := o.File(c.Source)
 		if err != nil {
 			return nil, err
 		}
-		v, err := o.volumeOf(src)
+		v, err := o.Volume(src.Volume)
 		if err != nil {
 			return nil, err
 		}
 		// Other files may share their data with volume snapshots, whose leases this operation does not recall.
-		if !isImageVolume(v) || c.Replace || slices.ContainsFunc(m.List[:n], func(x wire.Clone) bool { return x.Source == c.Source }) {
-			return nil, o.reject(ashlar.Invalid, "the request must name different images, and new files for their clones")
+		if !IsImageVolume(v) || c.Replace || slices.ContainsFunc(m.List[:n], func(x wire.Clone) bool { return x.Source == c.Source }) {
+			return nil, o.Reject(ashlar.Invalid, "the request must name different images, and new files for their clones")
 		}
 		var cut *NeedCut
 		if _, err := o.freeze(src); errors.As(err, &cut) && !cut.Pending {
@@ -50,11 +50,11 @@ func (o *op) cloneTogether(m *wire.CloneTogether) (wire.Message, error) {
 	}
 	for n := range m.List {
 		// An op counts usage in one volume only, and each pool has its own volume for images.
-		_, note, _, err := Evaluate(o.tx, o.env, &Call{Session: o.session, Cred: o.cred, By: o.by, Body: &m.List[n]})
+		_, note, _, err := o.evaluator.Evaluate(o.Tx, o.Env, &Call{Session: o.Session, Cred: o.Cred, By: o.By, Body: &m.List[n]})
 		if err != nil {
-			return nil, ashlar.E(o.name, ashlar.IO, "", errors.New(err.Error())) // this kind takes the whole operation back
+			return nil, ashlar.E(o.Name, ashlar.IO, "", errors.New(err.Error())) // this kind takes the whole operation back
 		}
-		o.say(note)
+		o.Log(note)
 	}
 	return &wire.Empty{}, nil
 }

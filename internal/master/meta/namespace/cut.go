@@ -69,21 +69,21 @@ func newNeedCut(i *Inode, size uint64, gen ashlar.Generation, pending bool) *Nee
 
 // pendingNeed is the NeedCut of a cut that is logged already.
 func pendingNeed(i *Inode, r *cutRecord) *NeedCut {
-	if len(r.Heads) > 0 {
-		return newFreeze(i, r.Gen, r.Heads)
+	if len(r.Tops) > 0 {
+		return newFreeze(i, r.Gen, r.Tops)
 	}
 	return newNeedCut(i, r.Size, r.Gen, true)
 }
 
-// resize makes a file size bytes long, or fails with a NeedCut. It changes
+// Resize makes a file size bytes long, or fails with a NeedCut. It changes
 // the record only; the caller writes it.
-func (o *op) resize(i *Inode, size uint64) error {
-	if err := o.buckets().checkVersionKept(i); err != nil {
+func (o *Op) Resize(i *Inode, size uint64) error {
+	if err := o.hooks().CheckVersionKept(o, i); err != nil {
 		return err
 	}
 	// A client takes a new size as its announcement of writes, so even a larger one ends the sharing.
 	if !o.getsFreshLayer(i, size) {
-		if err := o.snapshots().unshare(i); err != nil {
+		if err := o.Snapshots().unshare(i); err != nil {
 			return err
 		}
 	}
@@ -92,7 +92,7 @@ func (o *op) resize(i *Inode, size uint64) error {
 		if err := o.joinCut(i, size, &done); err != nil {
 			return err
 		}
-	} else if size < i.Attr.Size || size == 0 && o.usesLostGroup(i) {
+	} else if size < i.Attr.Size || size == 0 && o.UsesLostGroup(i) {
 		if err := o.shrink(i, size); err != nil {
 			return err
 		}
@@ -102,63 +102,63 @@ func (o *op) resize(i *Inode, size uint64) error {
 			return err
 		}
 	}
-	if err := o.setSize(i, size); err != nil { // it grows, and nothing is written yet
+	if err := o.SetSize(i, size); err != nil { // it grows, and nothing is written yet
 		return err
 	}
 	if i.Cutting {
 		o.endCut(i, &done)
 	}
 	o.contentChanged(i)
-	o.touch(i)
+	o.Touch(i)
 	return nil
 }
 
 // getsFreshLayer reports whether a new size replaces the file's layer instead of changing it.
-func (o *op) getsFreshLayer(i *Inode, size uint64) bool {
-	return size == 0 && !i.Cutting && !o.env.Opens.OpenElsewhere(i.Attr.Inode, o.session)
+func (o *Op) getsFreshLayer(i *Inode, size uint64) bool {
+	return size == 0 && !i.Cutting && !o.Env.Opens.OpenElsewhere(i.Attr.Inode, o.Session)
 }
 
 // joinCut loads a cut that is done and was for this size, or that prepares an image
 // for a larger size. Any other cut has to end first.
-func (o *op) joinCut(i *Inode, size uint64, r *cutRecord) error {
+func (o *Op) joinCut(i *Inode, size uint64, r *cutRecord) error {
 	if err := o.loadCut(i, r); err != nil {
 		return err
 	}
-	done := o.env.CutDone != nil && o.env.CutDone(i.Object.Layer, r.Gen)
-	if !done || len(r.Heads) > 0 || size != r.Size && (size < r.Size || !r.keepsSize(i)) {
+	done := o.Env.CutDone != nil && o.Env.CutDone(i.Object.Layer, r.Gen)
+	if !done || len(r.Tops) > 0 || size != r.Size && (size < r.Size || !r.keepsSize(i)) {
 		return pendingNeed(i, r)
 	}
 	return nil
 }
 
-func (o *op) loadCut(i *Inode, r *cutRecord) error {
-	ok, err := key.Load(o.tx, key.Cut(i.Object.Layer), r)
+func (o *Op) loadCut(i *Inode, r *cutRecord) error {
+	ok, err := key.Load(o.Tx, key.Cut(i.Object.Layer), r)
 	if err == nil && !ok {
-		err = ashlar.E(o.name, ashlar.Corrupt, key.String(key.Cut(i.Object.Layer)), nil)
+		err = ashlar.E(o.Name, ashlar.Corrupt, key.String(key.Cut(i.Object.Layer)), nil)
 	}
 	return err
 }
 
-func (o *op) endCut(i *Inode, r *cutRecord) {
-	o.tx.Delete(key.Cut(i.Object.Layer))
+func (o *Op) endCut(i *Inode, r *cutRecord) {
+	o.Tx.Delete(key.Cut(i.Object.Layer))
 	i.Object.Gen, i.Cutting = r.Gen, false
 }
 
 // abandonCut ends the cut of a file that is going; what its groups may have put
 // over its layer goes, too. It returns false if a pending copy has taken the layer over.
-func (o *op) abandonCut(i *Inode) bool {
+func (o *Op) abandonCut(i *Inode) bool {
 	var r cutRecord
 	if err := o.loadCut(i, &r); err != nil {
-		o.damage = err
+		o.Damage = err
 	}
 	if passed, err := o.passToPendingCopy(i, &r); passed || err != nil {
-		o.damage = cmp.Or(o.damage, err)
+		o.Damage = cmp.Or(o.Damage, err)
 		return false
 	}
-	for _, h := range r.Heads {
-		key.Store(o.tx, key.Deletion(h), &Deletion{Groups: i.Object.Layout.AllGroups()})
+	for _, h := range r.Tops {
+		key.Store(o.Tx, key.Deletion(h), &Deletion{Groups: i.Object.Layout.AllGroups()})
 	}
-	o.tx.Delete(key.Cut(i.Object.Layer))
+	o.Tx.Delete(key.Cut(i.Object.Layer))
 	return true
 }
 
@@ -166,7 +166,7 @@ func (o *op) abandonCut(i *Inode) bool {
 // other session has open gets a fresh layer, and the old one is deleted in the
 // background: no chunkserver has to be asked, because nobody writes to the
 // old layer any more.
-func (o *op) shrink(i *Inode, size uint64) error {
+func (o *Op) shrink(i *Inode, size uint64) error {
 	switch {
 	case len(i.Object.Layout.Segments) == 0:
 		return nil // holes only
@@ -178,7 +178,7 @@ func (o *op) shrink(i *Inode, size uint64) error {
 		return err
 	}
 	p := ashlar.PartitionOf(i.Attr.Inode)
-	id, err := key.Next(o.tx, p, key.CounterID)
+	id, err := key.Next(o.Tx, p, key.CounterID)
 	if err != nil {
 		return err
 	}
@@ -190,32 +190,32 @@ func (o *op) shrink(i *Inode, size uint64) error {
 // BeginCut logs that a cut is under way. It fails if the file is not any more
 // what it was when n was made; the operation is then evaluated again.
 func BeginCut(tx key.Tx, n *NeedCut) error {
-	o := &op{tx: tx, name: "begin truncation or snapshot"}
-	i, err := o.file(n.Inode)
+	o := &Op{Tx: tx, Name: "begin truncation or snapshot"}
+	i, err := o.File(n.Inode)
 	switch {
 	case err != nil:
 		return err
 	case i.Object.Layer != n.Layer || i.Object.Gen+1 != n.Gen:
-		return o.fail(ashlar.WrongGeneration, "")
-	case i.Cutting, !n.Freeze && n.Size < i.Attr.Size && o.snapshots().sharesData(i): // a snapshot was taken since n was made
-		return o.fail(ashlar.Busy, "")
+		return o.Fail(ashlar.WrongGeneration, "")
+	case i.Cutting, !n.Freeze && n.Size < i.Attr.Size && o.Snapshots().SharesData(i): // a snapshot was taken since n was made
+		return o.Fail(ashlar.Busy, "")
 	case !n.Freeze && i.Attr.Nlink == 0 && IsTrashed(tx, n.Inode):
-		return o.fail(ashlar.Stale, "")
+		return o.Fail(ashlar.Stale, "")
 	}
 	r := &cutRecord{Inode: n.Inode, Gen: n.Gen, Size: n.Size, KeepsVersion: n.KeepsVersion}
 	if n.Freeze {
 		p := ashlar.PartitionOf(n.Inode)
-		id, err := key.NextN(o.tx, p, key.CounterID, wire.HeadsMax)
+		id, err := key.NextN(o.Tx, p, key.CounterID, wire.HeadsMax)
 		if err != nil {
 			return err
 		}
 		for k := range uint64(wire.HeadsMax) {
-			r.Heads = append(r.Heads, ashlar.InPartition[ashlar.LayerID](p, id+k))
+			r.Tops = append(r.Tops, ashlar.InPartition[ashlar.LayerID](p, id+k))
 		}
 	}
 	n.Cuts = pendingNeed(i, r).Cuts // the file may have got more groups since n was made
 	i.Cutting = true
-	o.put(i)
+	o.Put(i)
 	if n.Op != nil {
 		stored := *n.Op
 		stored.If = nil // the leader has checked the precondition already
@@ -235,39 +235,39 @@ func CutIsPending(tx key.Tx, layer ashlar.LayerID) bool {
 
 // FinishCut sets the size and generation of a cut that every group has
 // recorded. It does nothing if none of that layer is pending.
-func FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error {
-	o := &op{tx: tx, env: &Env{Now: now}, cred: &ashlar.Cred{}, name: "finish truncation or snapshot"}
+func (e *Evaluator) FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error {
+	o := &Op{Tx: tx, Env: &Env{Now: now}, Cred: &ashlar.Cred{}, Name: "finish truncation or snapshot", Buckets: e.Buckets}
 	var r cutRecord
 	if ok, err := key.Load(tx, key.Cut(layer), &r); !ok || err != nil {
 		return err
 	}
-	i, err := o.file(r.Inode)
+	i, err := o.File(r.Inode)
 	if err != nil {
 		return err
 	}
-	if len(r.Heads) > 0 {
+	if len(r.Tops) > 0 {
 		if err := o.endFreeze(i, &r); err != nil {
 			return err
 		}
-		return o.settle()
+		return o.Finish()
 	}
 	o.endCut(i, &r)
 	if r.keepsSize(i) {
 		return o.endLimitCut(i)
 	}
-	if err := o.setSize(i, min(i.Attr.Size, r.Size)); err != nil {
+	if err := o.SetSize(i, min(i.Attr.Size, r.Size)); err != nil {
 		return err
 	}
-	o.buckets().endVersion(i)
-	o.touch(i)
-	o.put(i)
-	return o.settle()
+	o.hooks().EndVersion(o, i)
+	o.Touch(i)
+	o.Put(i)
+	return o.Finish()
 }
 
 // Cuts returns every pending cut of a partition, in order of layer, for a new
 // leader to go on with.
 func Cuts(tx key.Tx, p ashlar.Partition) ([]*NeedCut, error) {
-	o := &op{tx: tx, name: "list pending truncations and snapshots"}
+	o := &Op{Tx: tx, Name: "list pending truncations and snapshots"}
 	var records []cutRecord
 	var failed error
 	lo, hi := key.Range(p, key.KindCut)
@@ -282,7 +282,7 @@ func Cuts(tx key.Tx, p ashlar.Partition) ([]*NeedCut, error) {
 	}
 	var out []*NeedCut
 	for _, r := range records {
-		i, err := o.file(r.Inode)
+		i, err := o.File(r.Inode)
 		if err != nil {
 			return nil, err
 		}

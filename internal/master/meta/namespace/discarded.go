@@ -39,52 +39,6 @@ type ObjectName struct {
 	Key    string
 }
 
-func (d *Discarded) changesUpload(bucket ashlar.Inode, name string) {
-	if d != nil {
-		d.Object = ObjectName{bucket, name}
-	}
-}
-
-func (d *Discarded) creates(s *slot) {
-	if d != nil {
-		d.Object, d.Creates = ObjectName{s.dirs[0].Attr.Inode, s.key}, true
-		d.setPath(s)
-	}
-}
-
-// setPath must be called before fit adds directories to the slot.
-func (d *Discarded) setPath(s *slot) {
-	if d == nil {
-		return
-	}
-	d.Path = append(d.Path[:0], key.Rollback(s.dirs[0].Volume)) // a rollback also removes objects that have no entry
-	for n, dir := range s.dirs {
-		name := s.name
-		if n < len(s.names) {
-			name = s.names[n]
-		}
-		d.Path = append(d.Path, key.Dentry(dir.Attr.Inode, name))
-	}
-}
-
-func (d *Discarded) prunes(parent ashlar.Inode, name string, dir ashlar.Inode) {
-	if d != nil {
-		d.Pruned = append(d.Pruned, PrunedDirectory{dir, key.Dentry(parent, name)})
-	}
-}
-
-func (d *Discarded) deletesBucket(parent ashlar.Inode, name string) {
-	if d != nil {
-		d.FormerBucket = key.Dentry(parent, name)
-	}
-}
-
-func (d *Discarded) deletes(bucket ashlar.Inode, name string) {
-	if d != nil {
-		d.Object, d.Deletes = ObjectName{bucket, name}, true
-	}
-}
-
 // OnPath reports whether a key can be in Discarded.Path.
 func OnPath(k []byte) bool {
 	kind := key.KindOf(k)
@@ -97,35 +51,15 @@ func Discardable(k []byte) bool {
 	return kind == key.KindInode || kind == key.KindDentry || kind == key.KindUpload || kind == key.KindPart || kind == key.KindDeletedVolume
 }
 
-func (d *Discarded) addKey(k []byte) {
+// AddKey adds a key to d.Keys.
+func (d *Discarded) AddKey(k []byte) {
 	if d != nil {
 		d.Keys = append(d.Keys, k)
-	}
-}
-
-func (d *Discarded) addInode(ino ashlar.Inode) {
-	if d != nil {
-		d.Inodes = append(d.Inodes, ino)
 	}
 }
 
 func (d *Discarded) addVolume(id ashlar.VolumeID, root ashlar.Inode) {
 	if d != nil {
 		d.Volume, d.Inodes = id, append(d.Inodes, root)
-	}
-}
-
-// addVersions ignores nil versions and delete markers.
-func (d *Discarded) addVersions(s *slot, versions ...*version) {
-	for _, v := range versions {
-		if d == nil || v == nil || v.inode == nil {
-			continue
-		}
-		d.Inodes = append(d.Inodes, v.inode.Attr.Inode)
-		if v.at == atPath || v.at == inFolder {
-			for n, name := range s.names { // renaming a directory gives the key an unchanged inode
-				d.addKey(key.Dentry(s.dirs[n].Attr.Inode, name))
-			}
-		}
 	}
 }

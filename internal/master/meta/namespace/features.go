@@ -1,47 +1,73 @@
 package namespace
 
 import (
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The type op has the methods for files and directories. Each feature extends it with a type of its
-// own. A call such as o.trash().deleteName therefore shows where a file operation enters a feature.
-type (
-	// trashOp keeps, lists, restores and purges deleted files and volumes.
-	trashOp struct{ *op }
-	// snapshotOp manages volume snapshots, and saves old values before a change (copy-on-write).
-	snapshotOp struct{ *op }
-	// bucketsOp manages the records of buckets and objects. An operation on one bucket uses [bucketOp].
-	bucketsOp struct{ *op }
-	// summaryOp maintains the index that speeds up S3 listings of large directories.
-	summaryOp struct{ *op }
-	// quotaOp sets, moves and recounts directory quotas.
-	quotaOp struct{ *op }
-	// ownerOp sets, counts and enforces user and group quotas.
-	ownerOp struct{ *op }
-)
+// An Evaluator evaluates the operations of this package, and those of the packages above it.
+type Evaluator struct {
+	Buckets BucketHooks
+	// Handlers are offered each request that this package does not know.
+	Handlers []Handler
+}
 
-func (o *op) trash() trashOp        { return trashOp{o} }
-func (o *op) snapshots() snapshotOp { return snapshotOp{o} }
-func (o *op) buckets() bucketsOp    { return bucketsOp{o} }
-func (o *op) quota() quotaOp        { return quotaOp{o} }
-func (o *op) owners() ownerOp       { return ownerOp{o} }
-func (o *op) summaries() summaryOp  { return summaryOp{o} }
+// A Handler evaluates a request. It reports false, and changes nothing, if the request is not its own.
+type Handler func(o *Op, body wire.Message) (reply wire.Message, handled bool, err error)
 
-// dispatchFeatures offers a request to each feature.
-func (o *op) dispatchFeatures(body wire.Message) (reply wire.Message, handled bool, err error) {
-	if m, ok := body.(*wire.CloneTemporary); ok {
-		reply, err = o.cloneTemporary(m)
-		return reply, true, err
+// BucketHooks lets package bucket keep the rules of S3 when a file protocol changes a file. These are the
+// only calls from this package into a package above it. Unless noted, the caller writes the inode.
+type BucketHooks interface {
+	// CheckVersionKept comes before a change of a file's content. It fails with a NeedCut if the change would destroy a version.
+	CheckVersionKept(o *Op, i *Inode) error
+	// KeepVersion ends such a freeze, and writes the inode. It reports whether it has called newClone, which
+	// returns an unnamed file with the old content.
+	KeepVersion(o *Op, i *Inode, newClone func() (*Inode, error)) (kept bool, err error)
+	// EndVersion follows a change of a file's content.
+	EndVersion(o *Op, i *Inode)
+	// BeforeRename comes after all checks of a rename, and before any name changes.
+	BeforeRename(o *Op, m Move) error
+	// RestrictHistory follows a change of a file's permissions, and comes before the removal of a name.
+	RestrictHistory(o *Op, i *Inode)
+	// LimitSavedLock returns the value to store when a client key sets wire.SavedObjectXattr.
+	LimitSavedLock(o *Op, value []byte) []byte
+	// UpdateSummaries ends an operation that has changed files in summarized directories, or made directories large.
+	UpdateSummaries(o *Op, files []ashlar.Inode, grown []*Inode) error
+}
+
+// Move describes a rename to BucketHooks.
+type Move struct {
+	From, To       *Inode // To is nil if the new name is free
+	OldDir, NewDir *Inode // one pointer if they are one directory
+	Exchange       bool
+}
+
+// hooks returns o.buckets, or hooks that do nothing.
+func (o *Op) hooks() BucketHooks {
+	if o.Buckets == nil {
+		return noBuckets{}
 	}
-	if reply, handled, err = o.buckets().dispatchBucket(body); handled {
-		return reply, true, err
+	return o.Buckets
+}
+
+// noBuckets is for a Client, whose changes the leader evaluates again, and for background work that changes neither
+// the content nor the permissions of a file with a name.
+type noBuckets struct{}
+
+func (noBuckets) CheckVersionKept(*Op, *Inode) error                            { return nil }
+func (noBuckets) KeepVersion(*Op, *Inode, func() (*Inode, error)) (bool, error) { return false, nil }
+func (noBuckets) EndVersion(*Op, *Inode)                                        {}
+func (noBuckets) BeforeRename(*Op, Move) error                                  { return nil }
+func (noBuckets) RestrictHistory(*Op, *Inode)                                   {}
+func (noBuckets) LimitSavedLock(_ *Op, value []byte) []byte                     { return value }
+func (noBuckets) UpdateSummaries(*Op, []ashlar.Inode, []*Inode) error           { return nil }
+
+// dispatch offers a request to each handler.
+func (e *Evaluator) dispatch(o *Op, body wire.Message) (reply wire.Message, handled bool, err error) {
+	for _, handle := range e.Handlers {
+		if reply, handled, err = handle(o, body); handled {
+			break
+		}
 	}
-	if reply, handled, err = o.snapshots().dispatchSnapshot(body); handled {
-		return reply, true, err
-	}
-	if reply, handled, err = o.pools().dispatchPool(body); handled {
-		return reply, true, err
-	}
-	return o.trash().dispatchTrash(body)
+	return reply, handled, err
 }

@@ -12,10 +12,10 @@ import (
 func records() []key.Record {
 	return []key.Record{
 		&Inode{}, &Dentry{}, &Listed{}, &Xattr{}, &Volume{}, &Usage{}, &Deletion{}, &cutRecord{},
-		&Quota{}, &recount{}, &Bucket{}, &hold{}, &oldVersion{}, &upload{}, &part{}, &deletedPage{}, &mergeRecord{},
+		&Quota{}, &recount{}, &Protection{}, &deletedPage{}, &mergeRecord{},
 		&volumePools{},
 		&OwnerTable{}, &OwnerUsage{}, &Usage{},
-		&trashEntry{}, &trashEntry{}, &cutRecord{},
+		&TrashEntry{}, &TrashEntry{}, &cutRecord{},
 	}
 }
 
@@ -30,10 +30,10 @@ func FuzzRecords(f *testing.F) {
 		&Xattr{Value: []byte("v")}, &Volume{Name: "main", Policy: ashlar.DefaultPolicy}, &Usage{Inodes: 1},
 		&Deletion{Groups: []ashlar.PGID{1, 2}}, &cutRecord{Inode: 1, Gen: 2, Size: 3},
 		&Quota{Usage: Usage{Inodes: 1, BytesLimit: 5}, Dir: 7, Parent: 2}, &recount{Project: 1, Cookie: 9},
-		&Bucket{ID: 1, Root: 2}, &hold{Entries: 1}, &oldVersion{ID: 1}, &upload{SlotSize: 5}, &part{Claimed: 5}, &deletedPage{number: 3}, &mergeRecord{MergeUndecided, 7},
+		&Protection{Entries: 1}, &deletedPage{number: 3}, &mergeRecord{MergeUndecided, 7},
 		&volumePools{Revision: 2, List: []UsedPool{{ID: 1, Trashed: 5}, {ID: 2}}},
 		&OwnerTable{Volume: 1, Quotas: 2, End: 9}, &OwnerUsage{Inodes: 1, Own: wire.QuotaBytes, BytesLimit: 5}, &Usage{Inodes: 1, OwnerTable: 4},
-		&trashEntry{Name: "a"}, &trashEntry{Name: "a", removal: removal{Deleter: 7, Siblings: 2, ParentGen: 1}}, &cutRecord{Inode: 1, KeepsVersion: true},
+		&TrashEntry{Name: "a"}, &TrashEntry{Name: "a", Removal: Removal{Deleter: 7, Siblings: 2, ParentGen: 1}}, &cutRecord{Inode: 1, KeepsVersion: true},
 		&Inode{Attr: ashlar.Attr{Type: ashlar.TypeDir}, Entries: 1, NextCookie: 4},
 		&Inode{Attr: ashlar.Attr{Type: ashlar.TypeSymlink}, Target: "t"},
 	} {
@@ -57,11 +57,9 @@ func TestTheShorterVersionsOfReleasedRecordsAreRead(t *testing.T) {
 		appended  int // bytes that the newest version adds
 	}{
 		{&Usage{Inodes: 3, Bytes: 4, BytesLimit: 5}, new(Usage), 2, 4},
-		{&cutRecord{Inode: 1, Gen: 2, Size: 3, Heads: []ashlar.LayerID{4, 5}}, new(cutRecord), 3, 1},
+		{&cutRecord{Inode: 1, Gen: 2, Size: 3, Tops: []ashlar.LayerID{4, 5}}, new(cutRecord), 3, 1},
 		{&mergeRecord{Method: MergeUp}, new(mergeRecord), 1, 9},
-		{&Bucket{ID: 1, Root: 2, Uploads: 3}, new(Bucket), 1, 2},
-		{&trashEntry{Name: "a", InodesLimit: 7}, new(trashEntry), 1, 18},
-		{&uptimeRecord{uptime: 7, used: true}, new(uptimeRecord), 1, 1},
+		{&TrashEntry{Name: "a", InodesLimit: 7}, new(TrashEntry), 1, 18},
 	} {
 		newest := key.Encode(c.want)
 		old := append([]byte{c.version}, newest[1:len(newest)-c.appended]...)

@@ -11,22 +11,22 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// inode reads an inode; one that does not exist is ashlar.Stale.
-func (o *op) inode(ino ashlar.Inode) (*Inode, error) {
+// Inode reads an inode; one that does not exist is ashlar.Stale.
+func (o *Op) Inode(ino ashlar.Inode) (*Inode, error) {
 	i := o.record()
-	if o.known != nil {
-		return i, o.known.LoadInode(ino, i)
+	if o.cache != nil {
+		return i, o.cache.LoadInode(ino, i)
 	}
-	ok, err := key.Load(o.tx, key.Inode(ino), i)
+	ok, err := key.Load(o.Tx, key.Inode(ino), i)
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
-		return nil, o.fail(ashlar.Stale, "")
+		return nil, o.Fail(ashlar.Stale, "")
 	}
 	i.Attr.Inode, i.stored = ino, i.Attr.Version
 	i.derive()
-	if err := o.snapshots().checkAccessible(i); err != nil {
+	if err := o.Snapshots().checkAccessible(i); err != nil {
 		return nil, err
 	}
 	return i, nil
@@ -50,54 +50,60 @@ func blocks(a *ashlar.Attr) uint64 {
 	return (a.Size + 511) / 512
 }
 
-// file reads a regular file; a directory is ashlar.IsDir, anything else
+// File reads a regular file; a directory is ashlar.IsDir, anything else
 // ashlar.Invalid.
-func (o *op) file(ino ashlar.Inode) (*Inode, error) {
-	i, err := o.inode(ino)
+func (o *Op) File(ino ashlar.Inode) (*Inode, error) {
+	i, err := o.Inode(ino)
 	switch {
 	case err != nil:
 		return nil, err
 	case i.Attr.Type == ashlar.TypeDir:
-		return nil, o.fail(ashlar.IsDir, "")
+		return nil, o.Fail(ashlar.IsDir, "")
 	case i.Attr.Type != ashlar.TypeFile:
-		return nil, o.reject(ashlar.Invalid, "the file is not a regular file")
+		return nil, o.Reject(ashlar.Invalid, "the file is not a regular file")
 	}
 	return i, nil
 }
 
-// directory reads a directory that a name is looked up in: it must be one,
+// Directory reads a directory that a name is looked up in: it must be one,
 // and be searchable by the caller.
-func (o *op) directory(ino ashlar.Inode) (*Inode, error) {
-	d, err := o.inode(ino)
+func (o *Op) Directory(ino ashlar.Inode) (*Inode, error) {
+	d, err := o.Inode(ino)
 	if err != nil {
 		return nil, err
 	}
 	if d.Attr.Type != ashlar.TypeDir {
-		return nil, o.fail(ashlar.NotDir, "")
+		return nil, o.Fail(ashlar.NotDir, "")
 	}
-	return d, o.may(d, mayExec)
+	return d, o.CheckAccess(d, MayExec)
 }
 
-// put writes an inode back.
-func (o *op) put(i *Inode) {
+// Put writes an inode back.
+func (o *Op) Put(i *Inode) {
 	i.derive()
 	o.changed = append(o.changed, i)
-	if o.known != nil {
-		o.known.StoreInode(i)
+	if o.cache != nil {
+		o.cache.StoreInode(i)
 		return
 	}
 	if i.stored != i.Attr.Version && i.stored != 0 {
-		o.summaries().dropSummary(i)
+		o.Summaries().DropSummary(i)
 	}
-	if hasOneName(i) && o.summaries().isSummarized(i.Parent) {
+	if HasOneName(i) && o.Summaries().IsSummarized(i.Parent) {
 		o.summaryWork.files = append(o.summaryWork.files, i.Attr.Inode)
 	}
 	i.stored = i.Attr.Version
-	o.set(key.Inode(i.Attr.Inode), key.EncodeSize(i, 160))
+	o.SetKey(key.Inode(i.Attr.Inode), key.EncodeSize(i, 160))
+}
+
+// PutHidden is put for an inode that the reply must not show.
+func (o *Op) PutHidden(i *Inode) {
+	o.Put(i)
+	o.changed = o.changed[:len(o.changed)-1]
 }
 
 // entry is the answer that shows an inode.
-func (o *op) entry(i *Inode) *wire.Entry {
+func (o *Op) entry(i *Inode) *wire.Entry {
 	if o.memory != nil {
 		o.memory.answer = wire.Entry{Attr: i.Attr, Object: i.Object}
 		return &o.memory.answer
@@ -105,8 +111,8 @@ func (o *op) entry(i *Inode) *wire.Entry {
 	return &wire.Entry{Attr: i.Attr, Object: i.Object, Unsettled: i.Cutting}
 }
 
-// also adds the other inodes that were changed to an answer.
-func (o *op) also(e *wire.Entry) {
+// addChanged adds the other inodes that were changed to an answer.
+func (o *Op) addChanged(e *wire.Entry) {
 	for n, i := range o.changed {
 		ino := i.Attr.Inode
 		if ino == e.Attr.Inode || IsHolder(i) || slices.ContainsFunc(o.changed[:n], func(j *Inode) bool { return j.Attr.Inode == ino }) {
@@ -118,10 +124,10 @@ func (o *op) also(e *wire.Entry) {
 
 // named is entry with the file's name, for chunks that are about to be
 // written.
-func (o *op) named(i *Inode) *wire.Entry {
+func (o *Op) named(i *Inode) *wire.Entry {
 	e := o.entry(i)
 	if i.Attr.Type == ashlar.TypeFile {
-		e.Hint = FullPath(o.tx, i.Attr.Inode)
+		e.Hint = FullPath(o.Tx, i.Attr.Inode)
 	}
 	return e
 }
@@ -129,7 +135,7 @@ func (o *op) named(i *Inode) *wire.Entry {
 // Origin is what chunks of an inode are to note of it; false if it is no file,
 // or has no name.
 func Origin(tx key.Tx, ino ashlar.Inode) (wire.Origin, bool) {
-	i, err := (&op{tx: tx, name: "origin"}).inode(ino)
+	i, err := (&Op{Tx: tx, Name: "origin"}).Inode(ino)
 	if err != nil || i.Attr.Type != ashlar.TypeFile {
 		return wire.Origin{}, false
 	}
@@ -140,12 +146,12 @@ func Origin(tx key.Tx, ino ashlar.Inode) (wire.Origin, bool) {
 // FullPath returns "volume:/path" of an inode, at most wire.HintMax bytes from
 // its end; "" if it has no name any more.
 func FullPath(tx key.Tx, ino ashlar.Inode) string {
-	o := &op{tx: tx, name: "path"}
-	i, err := o.inode(ino)
+	o := &Op{Tx: tx, Name: "path"}
+	i, err := o.Inode(ino)
 	if err != nil {
 		return ""
 	}
-	vol, err := o.volumeOf(i)
+	vol, err := o.Volume(i.Volume)
 	path, ok := Path(tx, ino)
 	if err != nil || !ok { // it is without a name, and only a hint is missing
 		return ""
@@ -157,36 +163,36 @@ func FullPath(tx key.Tx, ino ashlar.Inode) string {
 // plausible returns t, or the present time if t is so far in the future that it came from a wrong
 // clock. Only a change that also raises the inode's version may take its ctime back, because
 // clients order the states of one version by their ctimes.
-func (o *op) plausible(t int64) int64 {
-	if t > o.env.Now+int64(wire.ClockSkewMax) && o.known == nil && !o.predicted {
-		return o.env.Now
+func (o *Op) plausible(t int64) int64 {
+	if t > o.Env.Now+int64(wire.ClockSkewMax) && o.cache == nil && !o.predicted {
+		return o.Env.Now
 	}
 	return t
 }
 
-// touch notes a change of content.
-func (o *op) touch(i *Inode) {
+// Touch notes a change of content.
+func (o *Op) Touch(i *Inode) {
 	i.Attr.Ctime = o.plausible(i.Attr.Ctime)
-	o.stamp(i)
+	o.Stamp(i)
 	i.Attr.Mtime = i.Attr.Ctime
 	i.Attr.Version++
 }
 
-// stamp notes a change. Its time does not go back: the one before may have been
+// Stamp notes a change. Its time does not go back: the one before may have been
 // made by a client whose clock is ahead.
-func (o *op) stamp(i *Inode) {
-	if i.Attr.Ctime > o.env.Now {
+func (o *Op) Stamp(i *Inode) {
+	if i.Attr.Ctime > o.Env.Now {
 		i.Attr.Ctime++ // so that everybody can tell which is later
 		return
 	}
-	i.Attr.Ctime = o.env.Now
+	i.Attr.Ctime = o.Env.Now
 }
 
 // Permission bits as access(2) numbers them.
 const (
-	mayExec  = 1
-	mayWrite = 2
-	mayRead  = 4
+	MayExec  = 1
+	MayWrite = 2
+	MayRead  = 4
 )
 
 // modeAllows is the classic check of mode bits: one class decides. It makes no exception for root.
@@ -201,9 +207,9 @@ func modeAllows(c *ashlar.Cred, a *ashlar.Attr, mask uint16) bool {
 	return bits&mask == mask
 }
 
-// may checks the caller's permission unless the caller has done so.
-func (o *op) may(i *Inode, mask uint16) error {
-	if o.cred.Checked {
+// CheckAccess checks the caller's permission unless the caller has done so.
+func (o *Op) CheckAccess(i *Inode, mask uint16) error {
+	if o.Cred.Checked {
 		return nil
 	}
 	return o.check(i, mask)
@@ -211,13 +217,13 @@ func (o *op) may(i *Inode, mask uint16) error {
 
 // check asks the access control list, if there is one that the group bits do
 // not already say all of, and otherwise the mode. Root may do all, but execute only what somebody may.
-func (o *op) check(i *Inode, mask uint16) error {
+func (o *Op) check(i *Inode, mask uint16) error {
 	ok := false
-	switch a, c := &i.Attr, o.cred; {
-	case o.isRoot():
-		ok = mask&mayExec == 0 || a.Type == ashlar.TypeDir || a.Mode&0o111 != 0
-	case a.Inode == o.bucketRoot && c.UID != a.UID:
-		ok = o.permissionsOverS3(i).allows(c, mask)
+	switch a, c := &i.Attr, o.Cred; {
+	case o.IsRoot():
+		ok = mask&MayExec == 0 || a.Type == ashlar.TypeDir || a.Mode&0o111 != 0
+	case a.Inode == o.BucketRoot && c.UID != a.UID:
+		ok = o.PermissionsOverS3(i).Allows(c, mask)
 	case a.Flags&ashlar.HasACL == 0 || a.Mode&0o070 == 0 || c.UID == a.UID:
 		ok = modeAllows(c, a, mask)
 	default:
@@ -228,49 +234,49 @@ func (o *op) check(i *Inode, mask uint16) error {
 		ok = l.Allows(c, a.GID, mask)
 	}
 	if !ok {
-		return o.fail(ashlar.Permission, "")
+		return o.Fail(ashlar.Permission, "")
 	}
 	return nil
 }
 
-// isRoot reports whether the caller overrides file permissions.
-func (o *op) isRoot() bool { return o.cred.UID == 0 && !o.unprivileged }
+// IsRoot reports whether the caller overrides file permissions.
+func (o *Op) IsRoot() bool { return o.Cred.UID == 0 && !o.Unprivileged }
 
-// owns tells whether the caller is trusted as the owner of an inode.
-func (o *op) owns(i *Inode) bool {
-	return o.cred.Checked || o.isRoot() || o.cred.UID == i.Attr.UID
+// Owns tells whether the caller is trusted as the owner of an inode.
+func (o *Op) Owns(i *Inode) bool {
+	return o.Cred.Checked || o.IsRoot() || o.Cred.UID == i.Attr.UID
 }
 
-// mayDelete checks that the caller may take a name of i out of dir: write
+// CheckDelete checks that the caller may take a name of i out of dir: write
 // permission, and under the sticky bit ownership of either.
-func (o *op) mayDelete(dir, i *Inode) error {
-	if err := cmp.Or(checkLive(o.name, i.Attr.Inode), o.snapshots().checkSnapshotsDir(i)); err != nil {
+func (o *Op) CheckDelete(dir, i *Inode) error {
+	if err := cmp.Or(checkLive(o.Name, i.Attr.Inode), o.Snapshots().checkSnapshotsDir(i)); err != nil {
 		return err
 	}
-	if err := o.may(dir, mayWrite); err != nil {
+	if err := o.CheckAccess(dir, MayWrite); err != nil {
 		return err
 	}
-	if dir.Attr.Mode&ashlar.ModeSticky != 0 && !o.owns(i) && !o.owns(dir) {
-		return o.reject(ashlar.NotOwner, "the directory has the sticky bit set, and the user owns neither the directory nor the file")
+	if dir.Attr.Mode&ashlar.ModeSticky != 0 && !o.Owns(i) && !o.Owns(dir) {
+		return o.Reject(ashlar.NotOwner, "the directory has the sticky bit set, and the user owns neither the directory nor the file")
 	}
 	return nil
 }
 
-// mayCreate checks that the caller may put a name into dir.
-func (o *op) mayCreate(dir *Inode) error {
+// CheckCreate checks that the caller may put a name into dir.
+func (o *Op) CheckCreate(dir *Inode) error {
 	if dir.Attr.Nlink == 0 {
-		return o.reject(ashlar.NotExist, "the directory was removed")
+		return o.Reject(ashlar.NotExist, "the directory was removed")
 	}
-	if err := checkLive(o.name, dir.Attr.Inode); err != nil {
+	if err := checkLive(o.Name, dir.Attr.Inode); err != nil {
 		return err
 	}
-	return o.may(dir, mayWrite)
+	return o.CheckAccess(dir, MayWrite)
 }
 
 // dropPrivileges clears setuid and setgid, as a change of content by anybody
 // but root does; whoever it is, capabilities go.
-func (o *op) dropPrivileges(i *Inode) {
-	if o.cred.UID != 0 && i.Attr.Mode&(ashlar.ModeSetuid|ashlar.ModeSetgid) != 0 {
+func (o *Op) dropPrivileges(i *Inode) {
+	if o.Cred.UID != 0 && i.Attr.Mode&(ashlar.ModeSetuid|ashlar.ModeSetgid) != 0 {
 		o.dropSetid(i)
 	}
 	o.dropCapability(i)
@@ -278,32 +284,67 @@ func (o *op) dropPrivileges(i *Inode) {
 
 // dropSetid clears setuid, and setgid of what the group may execute or of a
 // group that the caller is not in.
-func (o *op) dropSetid(i *Inode) {
+func (o *Op) dropSetid(i *Inode) {
 	i.Attr.Mode &^= ashlar.ModeSetuid
-	if i.Attr.Mode&0o010 != 0 || o.cred.UID != 0 && !o.cred.Has(i.Attr.GID) {
+	if i.Attr.Mode&0o010 != 0 || o.Cred.UID != 0 && !o.Cred.Has(i.Attr.GID) {
 		i.Attr.Mode &^= ashlar.ModeSetgid
 	}
 }
 
 // dropCapability takes a file's capabilities away. The caller writes the
 // inode.
-func (o *op) dropCapability(i *Inode) {
+func (o *Op) dropCapability(i *Inode) {
 	if i.Attr.Flags&ashlar.HasCapability != 0 {
 		o.deleteXattr(i, capability)
 		i.Attr.Flags &^= ashlar.HasCapability
 	}
 }
 
-// checkName refuses what can not be the name of anything.
-func (o *op) checkName(name string) error {
+// CheckName refuses what can not be the name of anything.
+func (o *Op) CheckName(name string) error {
 	switch {
 	case len(name) > ashlar.NameMax:
-		return o.fail(ashlar.NameTooLong, "")
+		return o.Fail(ashlar.NameTooLong, "")
 	case name == "" || strings.IndexByte(name, '/') >= 0 || strings.IndexByte(name, 0) >= 0:
-		return o.reject(ashlar.Invalid, "the name is empty or contains '/' or a NUL byte")
+		return o.Reject(ashlar.Invalid, "the name is empty or contains '/' or a NUL byte")
 	}
 	return nil
 }
 
 // special tells whether a name is "." or "..".
 func special(name string) bool { return name == "." || name == ".." }
+
+// InodeIfAny returns an inode, even a trashed one, or nil.
+func (o *Op) InodeIfAny(ino ashlar.Inode) *Inode {
+	i, err := LoadInode(o.Tx, ino)
+	if err != nil {
+		o.Damage = err
+	}
+	return i
+}
+
+func IsVolumeRoot(dir *Inode) bool { return dir.Parent == dir.Attr.Inode }
+
+// decodeInode decodes the record of an inode. It returns nil for an absent one.
+func decodeInode(ino ashlar.Inode, value []byte) (*Inode, error) {
+	if value == nil {
+		return nil, nil
+	}
+	i := new(Inode)
+	if err := key.Decode(value, i); err != nil {
+		return nil, ashlar.E("read metadata", ashlar.Corrupt, key.String(key.Inode(ino)), err)
+	}
+	i.Attr.Inode, i.stored = ino, i.Attr.Version
+	return i, nil
+}
+
+// LoadInode reads the record of an inode, or returns nil.
+func LoadInode(tx key.Tx, ino ashlar.Inode) (*Inode, error) {
+	if value, ok := tx.Get(key.Inode(ino)); ok {
+		return decodeInode(ino, value)
+	}
+	return nil, nil
+}
+
+// HasName reports whether an inode exists and is in the directory tree.
+func HasName(i *Inode) bool { return i != nil && i.Attr.Nlink > 0 }

@@ -9,18 +9,18 @@ import (
 )
 
 // locateInodes evaluates wire.LocateInodes.
-func (o *op) locateInodes(m *wire.LocateInodes) (wire.Message, error) {
-	o.name = "locate"
+func (o *Op) locateInodes(m *wire.LocateInodes) (wire.Message, error) {
+	o.Name = "locate"
 	reply := &wire.InodeLocations{List: make([]wire.Location, len(m.Inodes))}
 	for n, ino := range m.Inodes {
-		i, err := o.inode(ino)
-		if errors.Is(err, ashlar.Stale) || err == nil && !hasName(i) {
+		i, err := o.Inode(ino)
+		if errors.Is(err, ashlar.Stale) || err == nil && !HasName(i) {
 			continue
 		} else if err != nil {
 			return nil, err
 		}
 		var l Listed
-		if found, err := key.Load(o.tx, key.Cookie(i.Parent, i.Cookie), &l); err != nil {
+		if found, err := key.Load(o.Tx, key.Cookie(i.Parent, i.Cookie), &l); err != nil {
 			return nil, err
 		} else if found && l.Inode == ino {
 			reply.List[n] = wire.Location{Parent: i.Parent, Name: l.Name}

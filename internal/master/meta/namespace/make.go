@@ -16,9 +16,9 @@ var typeWords = map[ashlar.FileType]string{
 
 // make evaluates wire.Make. An existing regular file is returned as it is:
 // whether the caller may open it is for Open and Access to say.
-func (o *op) make(m *wire.Make) (wire.Message, error) {
-	o.name = "make"
-	dir, err := o.directory(m.Parent)
+func (o *Op) make(m *wire.Make) (wire.Message, error) {
+	o.Name = "make"
+	dir, err := o.Directory(m.Parent)
 	if err != nil {
 		return nil, err
 	}
@@ -26,25 +26,25 @@ func (o *op) make(m *wire.Make) (wire.Message, error) {
 		return o.makeUnnamed(m, dir)
 	}
 	if special(m.Name) {
-		return nil, o.fail(ashlar.Exist, m.Name)
+		return nil, o.Fail(ashlar.Exist, m.Name)
 	}
-	if err := o.checkName(m.Name); err != nil {
+	if err := o.CheckName(m.Name); err != nil {
 		return nil, err
 	}
-	d, ok, err := o.find(dir, m.Name)
+	d, ok, err := o.Find(dir, m.Name)
 	if err != nil {
 		return nil, err
 	}
 	if ok {
 		return o.makeExisting(m, &d)
 	}
-	if err := o.mayCreate(dir); err != nil {
+	if err := o.CheckCreate(dir); err != nil {
 		return nil, err
 	}
 	if err := o.checkMake(m, dir); err != nil {
 		return nil, err
 	}
-	vol, err := o.volumeOf(dir)
+	vol, err := o.Volume(dir.Volume)
 	if err != nil {
 		return nil, err
 	}
@@ -55,11 +55,10 @@ func (o *op) make(m *wire.Make) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	cookie := o.addName(dir, m.Name, i)
-	o.attach(i, dir.Attr.Inode, cookie, true)
-	o.put(i)
-	o.put(dir)
-	o.say("make").say(typeWords[m.Type]).sayName(m.Parent, m.Name).say("inode").sayInode(i.Attr.Inode)
+	o.AddLink(dir, m.Name, i, true)
+	o.Put(i)
+	o.Put(dir)
+	o.Log("make").Text(typeWords[m.Type]).Name(m.Parent, m.Name).Text("inode").Inode(i.Attr.Inode)
 	e := o.entry(i)
 	if m.Open {
 		e = o.named(i)
@@ -70,14 +69,14 @@ func (o *op) make(m *wire.Make) (wire.Message, error) {
 
 // makeUnnamed makes a file without a name (O_TMPFILE): an orphan, which the
 // leader registers as open.
-func (o *op) makeUnnamed(m *wire.Make, dir *Inode) (wire.Message, error) {
+func (o *Op) makeUnnamed(m *wire.Make, dir *Inode) (wire.Message, error) {
 	if m.Type != ashlar.TypeFile || !m.Open {
-		return nil, o.reject(ashlar.Invalid, "an unnamed file must be a regular file and must be opened when it is created")
+		return nil, o.Reject(ashlar.Invalid, "an unnamed file must be a regular file and must be opened when it is created")
 	}
-	if err := o.mayCreate(dir); err != nil {
+	if err := o.CheckCreate(dir); err != nil {
 		return nil, err
 	}
-	vol, err := o.volumeOf(dir)
+	vol, err := o.Volume(dir.Volume)
 	if err != nil {
 		return nil, err
 	}
@@ -95,25 +94,25 @@ func (o *op) makeUnnamed(m *wire.Make, dir *Inode) (wire.Message, error) {
 	if !m.Exclusive {
 		i.Attr.Flags |= ashlar.Linkable
 	}
-	key.StoreMark(o.tx, key.Orphan(i.Attr.Inode))
-	o.put(i)
-	o.say("make file without a name inode").sayInode(i.Attr.Inode)
+	key.StoreMark(o.Tx, key.Orphan(i.Attr.Inode))
+	o.Put(i)
+	o.Log("make file without a name inode").Inode(i.Attr.Inode)
 	e := o.entry(i)
 	e.Created = true
 	return e, nil
 }
 
 // makeExisting answers for a name that is taken.
-func (o *op) makeExisting(m *wire.Make, d *Dentry) (wire.Message, error) {
+func (o *Op) makeExisting(m *wire.Make, d *Dentry) (wire.Message, error) {
 	switch {
 	case m.Exclusive || m.Type != ashlar.TypeFile:
-		return nil, o.fail(ashlar.Exist, m.Name)
+		return nil, o.Fail(ashlar.Exist, m.Name)
 	case d.Type == ashlar.TypeDir:
-		return nil, o.fail(ashlar.IsDir, m.Name)
+		return nil, o.Fail(ashlar.IsDir, m.Name)
 	case d.Type != ashlar.TypeFile:
-		return nil, o.fail(ashlar.Exist, m.Name)
+		return nil, o.Fail(ashlar.Exist, m.Name)
 	}
-	i, err := o.child(d)
+	i, err := o.Child(d.Inode)
 	if err != nil {
 		return nil, err
 	}
@@ -121,54 +120,54 @@ func (o *op) makeExisting(m *wire.Make, d *Dentry) (wire.Message, error) {
 }
 
 // checkMake checks what depends on the type.
-func (o *op) checkMake(m *wire.Make, dir *Inode) error {
+func (o *Op) checkMake(m *wire.Make, dir *Inode) error {
 	switch m.Type {
 	case ashlar.TypeDir:
 		if dir.Attr.Nlink == math.MaxUint32 {
-			return o.fail(ashlar.TooManyLinks, "")
+			return o.Fail(ashlar.TooManyLinks, "")
 		}
 	case ashlar.TypeSymlink:
 		switch {
 		case m.Target == "":
-			return o.reject(ashlar.NotExist, "the target of the symbolic link is empty")
+			return o.Reject(ashlar.NotExist, "the target of the symbolic link is empty")
 		case len(m.Target) > ashlar.SymlinkMax:
-			return o.reject(ashlar.NameTooLong, "the target of the symbolic link is too long")
+			return o.Reject(ashlar.NameTooLong, "the target of the symbolic link is too long")
 		case strings.IndexByte(m.Target, 0) >= 0:
-			return o.reject(ashlar.Invalid, "the target of the symbolic link contains a NUL byte")
+			return o.Reject(ashlar.Invalid, "the target of the symbolic link contains a NUL byte")
 		}
 	case ashlar.TypeChar, ashlar.TypeBlock:
-		if !o.cred.Checked && o.cred.UID != 0 {
-			return o.reject(ashlar.NotOwner, "only root can create a device file")
+		if !o.Cred.Checked && o.Cred.UID != 0 {
+			return o.Reject(ashlar.NotOwner, "only root can create a device file")
 		}
 	case ashlar.TypeFile, ashlar.TypeFIFO, ashlar.TypeSocket:
 	default:
-		return o.reject(ashlar.Invalid, "cannot create a file of an unknown file type")
+		return o.Reject(ashlar.Invalid, "cannot create a file of an unknown file type")
 	}
 	return nil
 }
 
-// groupIn returns the group of the caller's new inodes in a directory.
-func (o *op) groupIn(dir *Inode) uint32 {
+// GroupIn returns the group of the caller's new inodes in a directory.
+func (o *Op) GroupIn(dir *Inode) uint32 {
 	if dir.Attr.Mode&ashlar.ModeSetgid != 0 {
 		return dir.Attr.GID
 	}
-	return o.cred.GID
+	return o.Cred.GID
 }
 
 // newInode makes the inode of a new name: the caller's, in the group of a
 // setgid directory if it is in one.
-func (o *op) newInode(m *wire.Make, dir *Inode, vol *Volume) (*Inode, error) {
-	now := o.env.Now
+func (o *Op) newInode(m *wire.Make, dir *Inode, vol *Volume) (*Inode, error) {
+	now := o.Env.Now
 	i := o.record()
 	*i = Inode{Volume: dir.Volume, Attr: ashlar.Attr{
-		Gen: 1, Type: m.Type, Mode: m.Mode & ashlar.ModeMask, Nlink: 1, UID: o.cred.UID, GID: o.groupIn(dir),
+		Gen: 1, Type: m.Type, Mode: m.Mode & ashlar.ModeMask, Nlink: 1, UID: o.Cred.UID, GID: o.GroupIn(dir),
 		Atime: now, Mtime: now, Ctime: now, Btime: now, Project: dir.Attr.Project, Version: 1,
 	}}
 	a := &i.Attr
 	if dir.Attr.Mode&ashlar.ModeSetgid != 0 {
 		if m.Type == ashlar.TypeDir {
 			a.Mode |= ashlar.ModeSetgid
-		} else if a.Mode&(ashlar.ModeSetgid|0o010) == ashlar.ModeSetgid|0o010 && !o.cred.Checked && o.cred.UID != 0 && !o.cred.Has(a.GID) {
+		} else if a.Mode&(ashlar.ModeSetgid|0o010) == ashlar.ModeSetgid|0o010 && !o.Cred.Checked && o.Cred.UID != 0 && !o.Cred.Has(a.GID) {
 			a.Mode &^= ashlar.ModeSetgid
 		}
 	}
@@ -195,63 +194,129 @@ func (o *op) newInode(m *wire.Make, dir *Inode, vol *Volume) (*Inode, error) {
 	case ashlar.TypeChar, ashlar.TypeBlock:
 		a.Rdev = m.Rdev
 	}
-	return i, o.inheritACL(i, dir, m.Umask)
+	return i, o.InheritACL(i, dir, m.Umask)
 }
 
 // link evaluates wire.Link.
-func (o *op) link(m *wire.Link) (wire.Message, error) {
-	o.name = "link"
-	i, err := o.inode(m.Inode)
+func (o *Op) link(m *wire.Link) (wire.Message, error) {
+	o.Name = "link"
+	i, err := o.Inode(m.Inode)
 	if err != nil {
 		return nil, err
 	}
-	dir, err := o.directory(m.Parent)
+	dir, err := o.Directory(m.Parent)
 	if err != nil {
 		return nil, err
 	}
 	if special(m.Name) {
-		return nil, o.fail(ashlar.Exist, m.Name)
+		return nil, o.Fail(ashlar.Exist, m.Name)
 	}
-	if err := o.checkName(m.Name); err != nil {
+	if err := o.CheckName(m.Name); err != nil {
 		return nil, err
 	}
-	if _, ok, err := o.find(dir, m.Name); err != nil {
+	if _, ok, err := o.Find(dir, m.Name); err != nil {
 		return nil, err
 	} else if ok {
-		return nil, o.fail(ashlar.Exist, m.Name)
+		return nil, o.Fail(ashlar.Exist, m.Name)
 	}
 	if i.Volume != dir.Volume {
-		return nil, o.fail(ashlar.CrossVolume, "")
+		return nil, o.Fail(ashlar.CrossVolume, "")
 	}
-	if err := o.mayCreate(dir); err != nil {
+	if err := o.CheckCreate(dir); err != nil {
 		return nil, err
 	}
 	switch {
 	case i.Attr.Type == ashlar.TypeDir:
-		return nil, o.reject(ashlar.NotOwner, "cannot create a hard link to a directory")
+		return nil, o.Reject(ashlar.NotOwner, "cannot create a hard link to a directory")
 	case i.Attr.Nlink == 0 && i.Attr.Flags&ashlar.Linkable == 0:
-		return nil, o.reject(ashlar.NotExist, "the file was removed")
+		return nil, o.Reject(ashlar.NotExist, "the file was removed")
 	case i.Attr.Nlink >= ashlar.LinkMax:
-		return nil, o.fail(ashlar.TooManyLinks, "")
+		return nil, o.Fail(ashlar.TooManyLinks, "")
 	}
-	if err := o.checkUnlocked(i); err != nil {
+	if err := o.CheckUnlocked(i); err != nil {
 		return nil, err
 	}
 	if err := o.quota().moveLink(i, dir); err != nil {
 		return nil, err
 	}
-	o.summaries().dropSummary(i)
-	cookie := o.addName(dir, m.Name, i)
+	o.Summaries().DropSummary(i)
 	first := i.Attr.Nlink == 0
 	if first {
-		o.tx.Delete(key.Orphan(m.Inode))
+		o.Tx.Delete(key.Orphan(m.Inode))
 		i.Attr.Flags &^= ashlar.Linkable
 	}
-	o.attach(i, dir.Attr.Inode, cookie, first)
+	o.AddLink(dir, m.Name, i, first)
 	i.Attr.Nlink++
-	o.stamp(i)
-	o.put(i)
-	o.put(dir)
-	o.say("link").sayName(m.Parent, m.Name).say("inode").sayInode(m.Inode)
+	o.Stamp(i)
+	o.Put(i)
+	o.Put(dir)
+	o.Log("link").Name(m.Parent, m.Name).Text("inode").Inode(m.Inode)
 	return o.entry(i), nil
+}
+
+// ImplicitDir is the flag of a directory that was created for the key of an object. Deleting the last
+// object in it removes it. The bit is that of ashlar.WriteOnce, which only files have.
+const ImplicitDir = ashlar.WriteOnce
+
+// MakeExplicit keeps a directory whose permissions or attributes were set. If it were removed and
+// created again for the next object, they would be lost.
+func MakeExplicit(i *Inode) {
+	if i.Attr.Type == ashlar.TypeDir {
+		i.Attr.Flags &^= ImplicitDir
+	}
+}
+
+// MakeDirectory creates a directory under a name that is free.
+func (o *Op) MakeDirectory(parent *Inode, name string, mode, umask uint16, flags uint8) (*Inode, error) {
+	m := &wire.Make{Type: ashlar.TypeDir, Mode: mode, Umask: umask}
+	if err := o.CheckCreate(parent); err != nil {
+		return nil, err
+	}
+	if err := o.checkMake(m, parent); err != nil {
+		return nil, err
+	}
+	if err := o.countNew(parent); err != nil {
+		return nil, err
+	}
+	dir, err := o.newInode(m, parent, nil)
+	if err != nil {
+		return nil, err
+	}
+	dir.Attr.Flags |= flags
+	o.AddLink(parent, name, dir, true)
+	o.Put(dir)
+	o.Put(parent)
+	return dir, nil
+}
+
+// NewUnnamedFile returns an empty file without a name that counts towards the same quotas as a new file in dir. The caller
+// writes it. The file is in the pool of the directory poolDir.
+func (o *Op) NewUnnamedFile(dir, poolDir *Inode) (*Inode, error) {
+	vol, err := o.Volume(dir.Volume)
+	if err != nil {
+		return nil, err
+	}
+	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: poolDir.Attr.Inode, Type: ashlar.TypeDir, Project: dir.Attr.Project}} // to inherit no ACL
+	if err := o.countNew(dir); err != nil {
+		return nil, err
+	}
+	bare.Attr.Mode, bare.Attr.GID = dir.Attr.Mode&ashlar.ModeSetgid, dir.Attr.GID
+	i, err := o.newInode(&wire.Make{Type: ashlar.TypeFile, Mode: 0o600}, bare, vol)
+	if err != nil {
+		return nil, err
+	}
+	i.Attr.Nlink = 0
+	return i, nil
+}
+
+// NewUnnamedDataFile is NewUnnamedFile for a file that gets data before it has a name.
+func (o *Op) NewUnnamedDataFile(dir, poolDir *Inode) (*Inode, error) {
+	vol, err := o.Volume(dir.Volume)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.pools().checkUnnamed(poolDir, vol); err != nil {
+		return nil, err
+	}
+	return o.NewUnnamedFile(dir, poolDir)
 }

@@ -121,7 +121,7 @@ func CountMerges(tx key.Tx, limit int) (n int) {
 
 // MergeOf describes a layer and its only child. It returns false for any other layer.
 func MergeOf(tx key.Tx, id ashlar.LayerID) (Merging, bool, error) {
-	o := &op{tx: tx, name: "merge"}
+	o := &Op{Tx: tx, Name: "merge"}
 	l, ok, err := o.layer(id)
 	if err != nil || !ok || len(l.Children) != 1 {
 		return Merging{}, false, err
@@ -187,7 +187,7 @@ func MergeDone(tx key.Tx, m *Merging, lags func(ashlar.PGID) bool) error {
 		}
 		return nil
 	}
-	o := &op{tx: tx, name: "merge"}
+	o := &Op{Tx: tx, Name: "merge"}
 	child, _, err := o.layer(m.Child)
 	if err != nil {
 		return err
@@ -206,30 +206,30 @@ func MergeDone(tx key.Tx, m *Merging, lags func(ashlar.PGID) bool) error {
 }
 
 // endUp puts the child in the place of the layer.
-func (m *Merging) endUp(o *op, child *Layer) error {
+func (m *Merging) endUp(o *Op, child *Layer) error {
 	if child.Parent = m.parent; m.parent == 0 && m.Writable {
-		o.tx.Delete(key.Layer(m.Child)) // a file with one layer again
+		o.Tx.Delete(key.Layer(m.Child)) // a file with one layer again
 	} else {
-		key.Store(o.tx, key.Layer(m.Child), child)
+		key.Store(o.Tx, key.Layer(m.Child), child)
 	}
 	return o.replaceChild(m.parent, m.Layer, m.Child)
 }
 
 // endDown gives the layer the children and the pending merge of its child.
-func (m *Merging) endDown(o *op, child *Layer) error {
-	key.Store(o.tx, key.Layer(m.Layer), &Layer{Parent: m.parent, Children: child.Children, Groups: m.Groups})
+func (m *Merging) endDown(o *Op, child *Layer) error {
+	key.Store(o.Tx, key.Layer(m.Layer), &Layer{Parent: m.parent, Children: child.Children, Groups: m.Groups})
 	for _, id := range child.Children {
 		l, _, err := o.layer(id)
 		if err != nil {
 			return err
 		}
 		l.Parent = m.Layer
-		key.Store(o.tx, key.Layer(id), &l)
+		key.Store(o.Tx, key.Layer(id), &l)
 	}
-	r, pending, err := loadMerge(o.tx, m.Child)
+	r, pending, err := loadMerge(o.Tx, m.Child)
 	if pending {
-		o.tx.Delete(key.Merge(m.Child))
-		key.Store(o.tx, key.Merge(m.Layer), &r)
+		o.Tx.Delete(key.Merge(m.Child))
+		key.Store(o.Tx, key.Merge(m.Layer), &r)
 	}
 	return err
 }

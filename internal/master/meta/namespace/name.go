@@ -5,97 +5,114 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 )
 
-// find reads the dentry of a name.
-func (o *op) find(dir *Inode, name string) (d Dentry, ok bool, err error) {
-	if o.known != nil {
-		return o.known.LoadName(dir.Attr.Inode, name)
+// Find reads the dentry of a name.
+func (o *Op) Find(dir *Inode, name string) (d Dentry, ok bool, err error) {
+	if o.cache != nil {
+		return o.cache.LoadName(dir.Attr.Inode, name)
 	}
 	r := new(Dentry)
-	ok, err = key.Load(o.tx, key.Dentry(dir.Attr.Inode, name), r)
+	ok, err = key.Load(o.Tx, key.Dentry(dir.Attr.Inode, name), r)
 	return *r, ok, err
 }
 
-// child reads the inode of a dentry, which N-2 says is there.
-func (o *op) child(d *Dentry) (*Inode, error) {
-	i, err := o.inode(d.Inode)
+// Child reads an inode that a directory entry or an index refers to. A missing one is ashlar.Corrupt (N-2).
+func (o *Op) Child(ino ashlar.Inode) (*Inode, error) {
+	i, err := o.Inode(ino)
 	if ashlar.KindOf(err) == ashlar.Stale {
-		return nil, ashlar.E(o.name, ashlar.Corrupt, key.String(key.Inode(d.Inode)), err)
+		return nil, ashlar.E(o.Name, ashlar.Corrupt, key.String(key.Inode(ino)), err)
 	}
 	return i, err
 }
 
 // setName writes both keys of a name (N-2).
-func (o *op) setName(dir ashlar.Inode, name string, d Dentry) {
-	if o.known != nil {
-		o.known.StoreName(dir, name, d.Inode)
+func (o *Op) setName(dir ashlar.Inode, name string, d Dentry) {
+	if o.cache != nil {
+		o.cache.StoreName(dir, name, d.Inode)
 		return
 	}
-	o.set(key.Dentry(dir, name), key.EncodeSize(&d, 18))
+	o.SetKey(key.Dentry(dir, name), key.EncodeSize(&d, 18))
 	l := Listed{Inode: d.Inode, Type: d.Type, Name: name}
-	o.set(key.Cookie(dir, d.Cookie), key.EncodeSize(&l, 16+len(name)))
+	o.SetKey(key.Cookie(dir, d.Cookie), key.EncodeSize(&l, 16+len(name)))
 }
 
 // unsetName deletes the key of a name under which it is found.
-func (o *op) unsetName(dir ashlar.Inode, name string) {
-	if o.known != nil {
-		o.known.StoreName(dir, name, 0)
+func (o *Op) unsetName(dir ashlar.Inode, name string) {
+	if o.cache != nil {
+		o.cache.StoreName(dir, name, 0)
 		return
 	}
-	o.unset(key.Dentry(dir, name))
+	o.DeleteKey(key.Dentry(dir, name))
 }
 
 // addName puts a new name into a directory under its next cookie. The caller
 // writes the directory back.
-func (o *op) addName(dir *Inode, name string, i *Inode) (cookie uint64) {
+func (o *Op) addName(dir *Inode, name string, i *Inode) (cookie uint64) {
 	cookie = dir.NextCookie
 	dir.NextCookie++
 	dir.Entries++
-	o.summaries().noteGrowth(dir)
+	o.Summaries().noteGrowth(dir)
 	if i.Attr.Type == ashlar.TypeDir {
 		dir.Attr.Nlink++
 	}
-	o.touch(dir)
+	o.Touch(dir)
 	o.setName(dir.Attr.Inode, name, Dentry{Inode: i.Attr.Inode, Type: i.Attr.Type, Cookie: cookie})
 	return cookie
 }
 
 // dropName takes a name out of a directory. The caller writes the directory
 // back.
-func (o *op) dropName(dir *Inode, name string, d Dentry) {
+func (o *Op) dropName(dir *Inode, name string, d Dentry) {
 	o.unsetName(dir.Attr.Inode, name)
-	if o.known == nil {
-		o.unset(key.Cookie(dir.Attr.Inode, d.Cookie))
+	if o.cache == nil {
+		o.DeleteKey(key.Cookie(dir.Attr.Inode, d.Cookie))
 	}
 	dir.Entries--
 	if d.Type == ashlar.TypeDir {
 		dir.Attr.Nlink--
 	}
-	o.touch(dir)
+	o.Touch(dir)
 }
 
-// attach gives an inode one more place (N-3): its home if it has no name yet.
-func (o *op) attach(i *Inode, dir ashlar.Inode, cookie uint64, first bool) {
-	switch {
+// AddLink gives an inode a new name in a directory (N-2, N-3). first says that it has no other name. The caller
+// counts the name in the inode's Nlink, and writes the inode and the directory.
+func (o *Op) AddLink(dir *Inode, name string, i *Inode, first bool) {
+	switch cookie := o.addName(dir, name, i); {
 	case first:
-		i.Parent, i.Cookie = dir, cookie
-	case o.known == nil:
-		o.set(key.Link(i.Attr.Inode, dir, cookie), key.EncodeSize(&key.Mark{}, 1))
+		i.Parent, i.Cookie = dir.Attr.Inode, cookie
+	case o.cache == nil:
+		o.SetKey(key.Link(i.Attr.Inode, dir.Attr.Inode, cookie), key.EncodeSize(&key.Mark{}, 1))
 	}
+}
+
+// DropLink takes a name from a file that is about to get another name or an index entry. It bypasses the trash.
+// The caller releases or writes the file, and writes the directory.
+func (o *Op) DropLink(dir *Inode, name string, d Dentry, i *Inode) {
+	o.Summaries().DropSummary(i)
+	o.dropName(dir, name, d)
+	o.detach(i, dir.Attr.Inode, d.Cookie)
+	i.Attr.Nlink--
+}
+
+// RemoveLink removes a name as unlink(2) does, but bypasses the trash. The caller writes the directory.
+func (o *Op) RemoveLink(dir *Inode, name string, d Dentry, i *Inode) {
+	o.Summaries().DropSummary(i)
+	o.dropName(dir, name, d)
+	o.unlink(i, dir.Attr.Inode, d.Cookie)
 }
 
 // detach takes a place from an inode that has others left, making another one
 // its home if need be.
-func (o *op) detach(i *Inode, dir ashlar.Inode, cookie uint64) {
-	if o.known != nil {
+func (o *Op) detach(i *Inode, dir ashlar.Inode, cookie uint64) {
+	if o.cache != nil {
 		return
 	}
 	if i.Parent != dir || i.Cookie != cookie {
-		o.unset(key.Link(i.Attr.Inode, dir, cookie))
+		o.DeleteKey(key.Link(i.Attr.Inode, dir, cookie))
 		return
 	}
 	var next []byte
 	lo, hi := key.Range64(key.KindLink, i.Attr.Inode)
-	o.tx.Scan(lo, hi, func(k, _ []byte) bool {
+	o.Tx.Scan(lo, hi, func(k, _ []byte) bool {
 		next = append(next, k...)
 		return false
 	})
@@ -103,74 +120,74 @@ func (o *op) detach(i *Inode, dir ashlar.Inode, cookie uint64) {
 		return // its last name
 	}
 	i.Parent, i.Cookie = ashlar.Inode(key.Tail64(next, 1)), key.Tail64(next, 2)
-	o.unset(next)
+	o.DeleteKey(next)
 }
 
 // relocate moves one place of an inode to another.
-func (o *op) relocate(i *Inode, from ashlar.Inode, fromCookie uint64, to ashlar.Inode, toCookie uint64) {
-	if o.known != nil || i.Parent == from && i.Cookie == fromCookie {
+func (o *Op) relocate(i *Inode, from ashlar.Inode, fromCookie uint64, to ashlar.Inode, toCookie uint64) {
+	if o.cache != nil || i.Parent == from && i.Cookie == fromCookie {
 		i.Parent, i.Cookie = to, toCookie
 		return
 	}
-	o.unset(key.Link(i.Attr.Inode, from, fromCookie))
-	o.set(key.Link(i.Attr.Inode, to, toCookie), key.EncodeSize(&key.Mark{}, 1))
+	o.DeleteKey(key.Link(i.Attr.Inode, from, fromCookie))
+	o.SetKey(key.Link(i.Attr.Inode, to, toCookie), key.EncodeSize(&key.Mark{}, 1))
 }
 
 // unlink takes the place (dir, cookie) from an inode whose name there is gone
 // already, and the inode with it if that was its last and nobody has it open.
-func (o *op) unlink(i *Inode, dir ashlar.Inode, cookie uint64) {
+func (o *Op) unlink(i *Inode, dir ashlar.Inode, cookie uint64) {
 	if i.Attr.Type == ashlar.TypeDir {
 		i.Attr.Nlink = 0
 	} else {
 		i.Attr.Nlink--
 	}
-	o.stamp(i)
+	o.Stamp(i)
 	switch {
-	case i.Attr.Nlink == 0 && o.known != nil:
-		o.put(i)
+	case i.Attr.Nlink == 0 && o.cache != nil:
+		o.Put(i)
 	case i.Attr.Nlink > 0:
 		o.detach(i, dir, cookie)
 		if i.Attr.Nlink == 1 {
 			o.quota().followHome(i)
 		}
-		o.put(i)
+		o.Put(i)
 	default:
-		o.release(i)
+		o.Release(i)
 	}
 }
 
-// release writes an inode that has lost a reference. If that was the last one, the inode becomes
+// Release writes an inode that has lost a reference. If that was the last one, the inode becomes
 // an orphan while it is open, and is trashed or destroyed otherwise.
-func (o *op) release(i *Inode) {
+func (o *Op) Release(i *Inode) {
 	switch {
-	case i.Attr.Nlink > 0 || o.holdOf(i).Entries > 0:
-		o.put(i)
-	case o.env.Opens.IsOpen(i.Attr.Inode) || i.Attr.Type == ashlar.TypeFile && Shared(o.tx, i.Attr.Inode):
-		key.StoreMark(o.tx, key.Orphan(i.Attr.Inode))
-		o.put(i)
+	case i.Attr.Nlink > 0 || o.ProtectionOf(i).Entries > 0:
+		o.Put(i)
+	case o.Env.Opens.IsOpen(i.Attr.Inode) || i.Attr.Type == ashlar.TypeFile && Shared(o.Tx, i.Attr.Inode):
+		key.StoreMark(o.Tx, key.Orphan(i.Attr.Inode))
+		o.Put(i)
 	default:
-		o.trash().trashOrDestroy(i)
+		o.Trash().trashOrDestroy(i)
 	}
 }
 
-// destroy removes an inode without names and all that hangs on it; its data
+// Destroy removes an inode without names and all that hangs on it; its data
 // goes to the delete queue.
-func (o *op) destroy(i *Inode) {
+func (o *Op) Destroy(i *Inode) {
 	ino := i.Attr.Inode
-	o.unset(key.Inode(ino))
-	o.setHold(i, hold{})
+	o.DeleteKey(key.Inode(ino))
+	o.SetProtection(i, Protection{})
 	if i.Attr.Type == ashlar.TypeDir {
-		o.summaries().endSummarized(ino)
-	} else if o.known == nil {
-		if _, ok := o.tx.Get(key.ImageWriter(ino)); ok {
-			o.tx.Delete(key.ImageWriter(ino))
+		o.Summaries().EndSummarized(ino)
+	} else if o.cache == nil {
+		if _, ok := o.Tx.Get(key.ImageWriter(ino)); ok {
+			o.Tx.Delete(key.ImageWriter(ino))
 		}
 	}
 	if i.Xattrs > 0 {
-		o.snapshots().deleteXattrs(ino, xattrsAtOnce)
+		o.Snapshots().deleteXattrs(ino, xattrsAtOnce)
 	}
 	if i.Cutting {
-		o.snapshots().discardDuringCut(i)
+		o.Snapshots().discardDuringCut(i)
 	} else {
 		o.discard(i)
 	}
@@ -178,7 +195,7 @@ func (o *op) destroy(i *Inode) {
 }
 
 // isAncestor tells whether a is d or above d (N-4).
-func (o *op) isAncestor(a ashlar.Inode, d *Inode) (bool, error) {
+func (o *Op) isAncestor(a ashlar.Inode, d *Inode) (bool, error) {
 	for {
 		if d.Attr.Inode == a {
 			return true, nil
@@ -186,7 +203,7 @@ func (o *op) isAncestor(a ashlar.Inode, d *Inode) (bool, error) {
 		if d.Parent == d.Attr.Inode {
 			return false, nil
 		}
-		up, err := o.inode(d.Parent)
+		up, err := o.Inode(d.Parent)
 		if err != nil {
 			return false, err
 		}
@@ -198,8 +215,8 @@ func (o *op) isAncestor(a ashlar.Inode, d *Inode) (bool, error) {
 // hints; ok is false if it has no name any more or a directory above it has
 // none.
 func Path(tx key.Tx, ino ashlar.Inode) (path string, ok bool) {
-	o := &op{tx: tx, name: "path"}
-	i, err := o.inode(ino)
+	o := &Op{Tx: tx, Name: "path"}
+	i, err := o.Inode(ino)
 	if err != nil || i.Attr.Nlink == 0 {
 		return "", false
 	}
@@ -209,7 +226,7 @@ func Path(tx key.Tx, ino ashlar.Inode) (path string, ok bool) {
 			return "", false
 		}
 		path = "/" + l.Name + path
-		if i, err = o.inode(i.Parent); err != nil {
+		if i, err = o.Inode(i.Parent); err != nil {
 			return "", false
 		}
 	}
@@ -217,4 +234,14 @@ func Path(tx key.Tx, ino ashlar.Inode) (path string, ok bool) {
 		path = "/"
 	}
 	return path, len(path) <= ashlar.PathMax
+}
+
+// JoinShort appends a name to a path. It leaves out the middle of a path that exceeds PATH_MAX.
+func JoinShort(dir, name string) string {
+	const half = (ashlar.PathMax + ashlar.NameMax) / 2
+	path := dir + "/" + name
+	if len(path) > 2*half+3 {
+		return path[:half] + "..." + path[len(path)-half:]
+	}
+	return path
 }

@@ -12,6 +12,11 @@ import (
 // This file counts inodes towards their user and group (N-12), and enforces the limits. The volume's
 // usage record names the table, so a volume without one needs no further reads or writes.
 
+// ownerQuotas sets, counts and enforces user and group quotas.
+type ownerQuotas struct{ op *Op }
+
+func (o *Op) owners() ownerQuotas { return ownerQuotas{o} }
+
 // ownerAccounts is a table of owners during one operation. settle writes it back.
 type ownerAccounts struct {
 	OwnerTable
@@ -42,48 +47,48 @@ func ownersOf(a *ashlar.Attr) [2]wire.QuotaOwner {
 }
 
 // table returns the table of the operation's volume, or nil if the volume has none.
-func (o ownerOp) table() *ownerAccounts {
-	if o.ownerAccounts != nil {
-		return o.ownerAccounts
+func (oq ownerQuotas) table() *ownerAccounts {
+	if oq.op.ownerAccounts != nil {
+		return oq.op.ownerAccounts
 	}
-	if v := o.account(0); v != nil && v.OwnerTable != 0 && !o.loadTable(v.OwnerTable) {
-		o.damage = cmp.Or(o.damage, error(ashlar.E(o.name, ashlar.Corrupt, key.String(key.OwnerTable(v.OwnerTable)), nil)))
+	if v := oq.op.account(0); v != nil && v.OwnerTable != 0 && !oq.loadTable(v.OwnerTable) {
+		oq.op.Damage = cmp.Or(oq.op.Damage, error(ashlar.E(oq.op.Name, ashlar.Corrupt, key.String(key.OwnerTable(v.OwnerTable)), nil)))
 	}
-	return o.ownerAccounts
+	return oq.op.ownerAccounts
 }
 
 // loadTable reads a table, and reports whether it exists. A damaged record fails the operation in settle.
-func (o ownerOp) loadTable(id uint32) bool {
+func (oq ownerQuotas) loadTable(id uint32) bool {
 	t := &ownerAccounts{id: id}
-	ok, err := key.Load(o.tx, key.OwnerTable(id), &t.OwnerTable)
-	if o.damage = cmp.Or(o.damage, err); ok {
-		t.was, o.ownerAccounts = t.OwnerTable, t
+	ok, err := key.Load(oq.op.Tx, key.OwnerTable(id), &t.OwnerTable)
+	if oq.op.Damage = cmp.Or(oq.op.Damage, err); ok {
+		t.was, oq.op.ownerAccounts = t.OwnerTable, t
 	}
 	return ok
 }
 
 // accountOf returns the account of an owner in the loaded table. The pointer is valid until the next call.
-func (o ownerOp) accountOf(owner wire.QuotaOwner) *ownerAccount {
-	t := o.ownerAccounts
+func (oq ownerQuotas) accountOf(owner wire.QuotaOwner) *ownerAccount {
+	t := oq.op.ownerAccounts
 	for n := range t.list {
 		if t.list[n].owner == owner {
 			return &t.list[n]
 		}
 	}
 	var u OwnerUsage
-	_, err := key.Load(o.tx, key.OwnerUsage(t.id, owner), &u)
-	o.damage = cmp.Or(o.damage, err)
+	_, err := key.Load(oq.op.Tx, key.OwnerUsage(t.id, owner), &u)
+	oq.op.Damage = cmp.Or(oq.op.Damage, err)
 	t.list = append(t.list, ownerAccount{OwnerUsage: u, owner: owner, was: u})
 	return &t.list[len(t.list)-1]
 }
 
 // inEffect returns an owner's usage with the limits that apply. No default applies to user 0 and group 0.
-func (o ownerOp) inEffect(owner wire.QuotaOwner, u OwnerUsage) wire.OwnerQuota {
+func (oq ownerQuotas) inEffect(owner wire.QuotaOwner, u OwnerUsage) wire.OwnerQuota {
 	q := wire.OwnerQuota{Owner: owner, Bytes: u.Bytes, BytesLimit: u.BytesLimit, Inodes: u.Inodes, InodesLimit: u.InodesLimit, Own: u.Own}
 	if owner.ID == 0 || u.Own == wire.QuotaBytes|wire.QuotaInodes {
 		return q
 	}
-	standard := o.accountOf(wire.QuotaOwner{Group: owner.Group, Default: true})
+	standard := oq.accountOf(wire.QuotaOwner{Group: owner.Group, Default: true})
 	if u.Own&wire.QuotaBytes == 0 {
 		q.BytesLimit = standard.BytesLimit
 	}
@@ -94,22 +99,22 @@ func (o ownerOp) inEffect(owner wire.QuotaOwner, u OwnerUsage) wire.OwnerQuota {
 }
 
 // checkFits fails with ashlar.Quota if more inodes or bytes would exceed a limit of an owner. It counts nothing.
-func (o ownerOp) checkFits(owner wire.QuotaOwner, inodes, bytes int64) error {
-	if o.done || o.table() == nil {
+func (oq ownerQuotas) checkFits(owner wire.QuotaOwner, inodes, bytes int64) error {
+	if oq.op.IgnoreQuotas || oq.table() == nil {
 		return nil
 	}
-	a := *o.accountOf(owner)
-	q := o.inEffect(owner, a.OwnerUsage)
+	a := *oq.accountOf(owner)
+	q := oq.inEffect(owner, a.OwnerUsage)
 	if inodes > 0 && over(a.Inodes+uint64(inodes), a.was.Inodes, q.InodesLimit) || bytes > 0 && over(a.Bytes+uint64(bytes), a.was.Bytes, q.BytesLimit) {
-		return o.reject(ashlar.Quota, owner.String()+" has reached its limit in this volume")
+		return oq.op.Reject(ashlar.Quota, owner.String()+" has reached its limit in this volume")
 	}
-	return o.damage
+	return oq.op.Damage
 }
 
 // checkBothFit is checkFits for the user and the group of an inode.
-func (o ownerOp) checkBothFit(a *ashlar.Attr, inodes, bytes int64) error {
+func (oq ownerQuotas) checkBothFit(a *ashlar.Attr, inodes, bytes int64) error {
 	for _, owner := range ownersOf(a) {
-		if err := o.checkFits(owner, inodes, bytes); err != nil {
+		if err := oq.checkFits(owner, inodes, bytes); err != nil {
 			return err
 		}
 	}
@@ -118,90 +123,90 @@ func (o ownerOp) checkBothFit(a *ashlar.Attr, inodes, bytes int64) error {
 
 // addToOwners counts inodes and bytes, which may be negative, towards the user and the group of an inode.
 // The initial count will find the size and the owners of a pending inode by itself.
-func (o ownerOp) addToOwners(a *ashlar.Attr, inodes, bytes int64) {
-	switch t := o.table(); {
+func (oq ownerQuotas) addToOwners(a *ashlar.Attr, inodes, bytes int64) {
+	switch t := oq.table(); {
 	case t == nil:
 	case t.Pending(a.Inode):
 		t.Uncounted += uint64(inodes)
 	default:
-		o.addCounted(a, inodes, bytes)
+		oq.addCounted(a, inodes, bytes)
 	}
 }
 
-func (o ownerOp) addCounted(a *ashlar.Attr, inodes, bytes int64) {
+func (oq ownerQuotas) addCounted(a *ashlar.Attr, inodes, bytes int64) {
 	for _, owner := range ownersOf(a) {
-		u := o.accountOf(owner)
+		u := oq.accountOf(owner)
 		u.Inodes += uint64(inodes)
 		u.Bytes += uint64(bytes)
 	}
 }
 
 // checkTransfer fails if an inode with a given number of bytes does not fit the quota of a new user or group.
-func (o ownerOp) checkTransfer(i *Inode, uid, gid uint32, bytes int64) error {
+func (oq ownerQuotas) checkTransfer(i *Inode, uid, gid uint32, bytes int64) error {
 	for n, owner := range ownersOf(&ashlar.Attr{UID: uid, GID: gid}) {
 		if owner == ownersOf(&i.Attr)[n] {
 			continue
 		}
-		o.in(i)
-		if err := o.checkFits(owner, 1, bytes); err != nil {
+		oq.op.UseVolumeOf(i)
+		if err := oq.checkFits(owner, 1, bytes); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// transfer gives an inode and its usage to a user and a group, whatever their limits. The caller writes the inode.
-func (o ownerOp) transfer(i *Inode, uid, gid uint32) {
+// Chown gives an inode and its usage to a user and a group, whatever their limits. The caller writes the inode.
+func (o *Op) Chown(i *Inode, uid, gid uint32) {
 	if uid == i.Attr.UID && gid == i.Attr.GID {
 		return
 	}
-	o.in(i)
-	o.addToOwners(&i.Attr, -1, -bytesOf(i))
+	o.UseVolumeOf(i)
+	o.owners().addToOwners(&i.Attr, -1, -BytesOf(i))
 	i.Attr.UID, i.Attr.GID = uid, gid
-	o.addToOwners(&i.Attr, 1, bytesOf(i))
+	o.owners().addToOwners(&i.Attr, 1, BytesOf(i))
 }
 
-// transferIfFits is checkTransfer and transfer.
-func (o ownerOp) transferIfFits(i *Inode, uid, gid uint32) error {
-	err := o.checkTransfer(i, uid, gid, bytesOf(i))
+// ChownIfFits is checkTransfer and transfer.
+func (o *Op) ChownIfFits(i *Inode, uid, gid uint32) error {
+	err := o.owners().checkTransfer(i, uid, gid, BytesOf(i))
 	if err == nil {
-		o.transfer(i, uid, gid)
+		o.Chown(i, uid, gid)
 	}
 	return err
 }
 
 // limitsInodes reports whether any user or group of the volume has a limit on inodes.
-func (o ownerOp) limitsInodes() bool {
-	t := o.table()
+func (oq ownerQuotas) limitsInodes() bool {
+	t := oq.table()
 	return t != nil && t.InodeQuotas > 0
 }
 
 // storeOwners writes the changed records. It drops the table after its last limit, or its volume's last inode, is gone.
-func (o ownerOp) storeOwners() {
-	t := o.ownerAccounts
-	if o.ownerAccounts = nil; t == nil {
+func (oq ownerQuotas) storeOwners() {
+	t := oq.op.ownerAccounts
+	if oq.op.ownerAccounts = nil; t == nil {
 		return
 	}
-	volume := o.account(0)
-	if volume == nil || o.damage != nil {
+	volume := oq.op.account(0)
+	if volume == nil || oq.op.Damage != nil {
 		return
 	}
 	if t.Quotas == 0 || volume.Inodes == 0 {
 		volume.OwnerTable = 0
-		o.tx.Delete(key.OwnerTable(t.id))
-		key.StoreMark(o.tx, key.OwnerWork(t.id))
+		oq.op.Tx.Delete(key.OwnerTable(t.id))
+		key.StoreMark(oq.op.Tx, key.OwnerWork(t.id))
 		return
 	}
 	if t.OwnerTable != t.was {
-		key.Store(o.tx, key.OwnerTable(t.id), &t.OwnerTable)
+		key.Store(oq.op.Tx, key.OwnerTable(t.id), &t.OwnerTable)
 	}
 	for n := range t.list {
 		switch a := &t.list[n]; a.OwnerUsage {
 		case a.was:
 		case OwnerUsage{}:
-			o.tx.Delete(key.OwnerUsage(t.id, a.owner))
+			oq.op.Tx.Delete(key.OwnerUsage(t.id, a.owner))
 		default:
-			key.Store(o.tx, key.OwnerUsage(t.id, a.owner), &a.OwnerUsage)
+			key.Store(oq.op.Tx, key.OwnerUsage(t.id, a.owner), &a.OwnerUsage)
 		}
 	}
 }

@@ -15,22 +15,22 @@ const tablesAtOnce = 4
 
 // newTable gives the operation's volume a table, and begins the initial count. The count starts at the
 // root, because a volume rarely has older inodes.
-func (o ownerOp) newTable(root *Inode) error {
-	id, err := o.quota().nextID()
+func (oq ownerQuotas) newTable(root *Inode) error {
+	id, err := oq.op.quota().nextID()
 	if err != nil {
 		return err
 	}
-	end, _, err := key.LoadNumber(o.tx, key.Counter(o.partition, key.CounterID))
+	end, _, err := key.LoadNumber(oq.op.Tx, key.Counter(oq.op.partition, key.CounterID))
 	if err != nil {
 		return err
 	}
-	volume := o.account(0)
+	volume := oq.op.account(0)
 	volume.OwnerTable = id
-	o.ownerAccounts = &ownerAccounts{id: id, OwnerTable: OwnerTable{
+	oq.op.ownerAccounts = &ownerAccounts{id: id, OwnerTable: OwnerTable{
 		Volume: root.Volume, Uncounted: volume.Inodes,
-		Next: root.Attr.Inode, End: ashlar.InPartition[ashlar.Inode](o.partition, end), Below: root.Attr.Inode,
+		Next: root.Attr.Inode, End: ashlar.InPartition[ashlar.Inode](oq.op.partition, end), Below: root.Attr.Inode,
 	}}
-	key.StoreMark(o.tx, key.OwnerWork(id))
+	key.StoreMark(oq.op.Tx, key.OwnerWork(id))
 	return nil
 }
 
@@ -38,19 +38,19 @@ func (o ownerOp) newTable(root *Inode) error {
 // It handles up to limit records for each table, and reports whether there may be more work.
 func CountOwners(tx key.Tx, limit int) (more bool, err error) {
 	lo, hi := key.Range(key.VolumePartition, key.KindOwnerWork)
-	marks := indexed(tx, lo, hi, tablesAtOnce)
+	marks := ScanKeys(tx, lo, hi, tablesAtOnce)
 	for _, mark := range marks {
-		o := (&op{tx: tx, name: "count the usage of users and groups", partition: key.VolumePartition}).owners()
+		o := (&Op{Tx: tx, Name: "count the usage of users and groups", partition: key.VolumePartition}).owners()
 		var complete bool
 		if id := key.Tail32(mark, 0); o.loadTable(id) {
 			complete = o.countBatch(limit)
-		} else if o.damage == nil {
+		} else if o.op.Damage == nil {
 			complete = deleteOwners(tx, id, limit)
 		}
 		if complete {
 			tx.Delete(mark)
 		}
-		if err := o.settle(); err != nil {
+		if err := o.op.Finish(); err != nil {
 			return false, err
 		}
 	}
@@ -58,15 +58,15 @@ func CountOwners(tx key.Tx, limit int) (more bool, err error) {
 }
 
 // countBatch visits up to limit inodes, and reports whether the initial count is complete.
-func (o ownerOp) countBatch(limit int) (complete bool) {
-	t := o.ownerAccounts
-	o.volume = t.Volume
+func (oq ownerQuotas) countBatch(limit int) (complete bool) {
+	t := oq.op.ownerAccounts
+	oq.op.volume = t.Volume
 	var found []*Inode
 	visited := 0
-	o.tx.Scan(key.Inode(t.Next), key.Inode(t.End), func(k, v []byte) bool {
+	oq.op.Tx.Scan(key.Inode(t.Next), key.Inode(t.End), func(k, v []byte) bool {
 		i, err := decodeInode(key.Owner(k), v)
 		if err != nil {
-			o.damage = err
+			oq.op.Damage = err
 			return false
 		}
 		if t.Next = i.Attr.Inode + 1; i.Volume == t.Volume && !IsHolder(i) {
@@ -77,11 +77,11 @@ func (o ownerOp) countBatch(limit int) (complete bool) {
 	})
 	for _, i := range found {
 		if i.Attr.Nlink == 0 {
-			if m, _ := o.trash().markOf(i.Attr.Inode); m.Closed {
+			if m, _ := oq.op.Trash().Mark(i.Attr.Inode); m.Closed {
 				continue
 			}
 		}
-		o.addCounted(&i.Attr, 1, bytesOf(i))
+		oq.addCounted(&i.Attr, 1, BytesOf(i))
 		t.Uncounted--
 	}
 	switch exhausted := visited < limit; {
@@ -89,7 +89,7 @@ func (o ownerOp) countBatch(limit int) (complete bool) {
 		t.Next, t.End, t.Below, t.Uncounted = 0, 0, 0, 0
 		return true
 	case exhausted:
-		t.Next, t.End, t.Below = ashlar.InPartition[ashlar.Inode](o.partition, 0), t.Below, 0
+		t.Next, t.End, t.Below = ashlar.InPartition[ashlar.Inode](oq.op.partition, 0), t.Below, 0
 	}
 	return false
 }
@@ -97,7 +97,7 @@ func (o ownerOp) countBatch(limit int) (complete bool) {
 // deleteOwners deletes up to limit records of a dropped table, and reports whether none is left.
 func deleteOwners(tx key.Tx, table uint32, limit int) (complete bool) {
 	lo, hi := key.OwnersFrom(table, wire.QuotaOwner{})
-	keys := indexed(tx, lo, hi, limit)
+	keys := ScanKeys(tx, lo, hi, limit)
 	for _, k := range keys {
 		tx.Delete(k)
 	}

@@ -10,33 +10,33 @@ import (
 )
 
 // setOwnerQuota evaluates wire.SetOwnerQuota.
-func (o ownerOp) setOwnerQuota(m *wire.SetOwnerQuota) (wire.Message, error) {
-	o.name = "set quota"
+func (oq ownerQuotas) setOwnerQuota(m *wire.SetOwnerQuota) (wire.Message, error) {
+	oq.op.Name = "set quota"
 	limits := m.Set &^ wire.QuotaRemove
-	root, err := o.quota().openForLimits(m.Root, cmp.Or(limits, m.Set))
+	root, err := oq.op.quota().openForLimits(m.Root, cmp.Or(limits, m.Set))
 	switch {
 	case err != nil:
 		return nil, err
 	case root.Parent != m.Root:
-		return nil, o.reject(ashlar.Invalid, "user and group quotas apply to a whole volume, not to a directory")
+		return nil, oq.op.Reject(ashlar.Invalid, "user and group quotas apply to a whole volume, not to a directory")
 	case m.Owner.Default && m.Owner.ID != 0:
-		return nil, o.reject(ashlar.Invalid, "a quota cannot be both the default and the quota of one ID")
+		return nil, oq.op.Reject(ashlar.Invalid, "a quota cannot be both the default and the quota of one ID")
 	case !m.Owner.Default && m.Owner.ID == 0:
-		return nil, o.reject(ashlar.Invalid, "user 0 and group 0 cannot have a quota; limit a directory or the volume instead")
+		return nil, oq.op.Reject(ashlar.Invalid, "user 0 and group 0 cannot have a quota; limit a directory or the volume instead")
 	}
-	isNew := o.table() == nil
+	isNew := oq.table() == nil
 	switch remove := m.Set == wire.QuotaRemove; {
-	case o.damage != nil:
-		return nil, o.damage
-	case remove && (isNew || o.accountOf(m.Owner).Own == 0):
-		return nil, cmp.Or(o.damage, o.reject(ashlar.NotExist, m.Owner.String()+" has no quota of its own"))
+	case oq.op.Damage != nil:
+		return nil, oq.op.Damage
+	case remove && (isNew || oq.accountOf(m.Owner).Own == 0):
+		return nil, cmp.Or(oq.op.Damage, oq.op.Reject(ashlar.NotExist, m.Owner.String()+" has no quota of its own"))
 	case isNew:
-		if err := o.newTable(root); err != nil {
+		if err := oq.newTable(root); err != nil {
 			return nil, err
 		}
 	}
-	a := &o.accountOf(m.Owner).OwnerUsage
-	o.ownerAccounts.countLimits(a, -1)
+	a := &oq.accountOf(m.Owner).OwnerUsage
+	oq.op.ownerAccounts.countLimits(a, -1)
 	if m.Set&wire.QuotaRemove != 0 {
 		*a = OwnerUsage{Inodes: a.Inodes, Bytes: a.Bytes}
 	}
@@ -47,8 +47,8 @@ func (o ownerOp) setOwnerQuota(m *wire.SetOwnerQuota) (wire.Message, error) {
 	if m.Set&wire.QuotaInodes != 0 {
 		a.InodesLimit = m.Inodes
 	}
-	o.ownerAccounts.countLimits(a, 1)
-	o.say(o.name).sayInode(m.Root).say(m.Owner.String()).say("bytes").sayNumber(a.BytesLimit).say("inodes").sayNumber(a.InodesLimit)
+	oq.op.ownerAccounts.countLimits(a, 1)
+	oq.op.Log(oq.op.Name).Inode(m.Root).Text(m.Owner.String()).Text("bytes").Number(a.BytesLimit).Text("inodes").Number(a.InodesLimit)
 	return &wire.Empty{}, nil
 }
 
@@ -63,33 +63,33 @@ func (t *OwnerTable) countLimits(u *OwnerUsage, sign int64) {
 }
 
 // getOwnerQuotas evaluates wire.GetOwnerQuotas.
-func (o ownerOp) getOwnerQuotas(m *wire.GetOwnerQuotas) (wire.Message, error) {
-	o.name = "get quotas"
-	i, err := o.inode(m.Inode)
+func (oq ownerQuotas) getOwnerQuotas(m *wire.GetOwnerQuotas) (wire.Message, error) {
+	oq.op.Name = "get quotas"
+	i, err := oq.op.Inode(m.Inode)
 	if err != nil {
 		return nil, err
 	}
-	o.in(i)
-	r, t := &wire.OwnerQuotas{}, o.table()
+	oq.op.UseVolumeOf(i)
+	r, t := &wire.OwnerQuotas{}, oq.table()
 	if t == nil {
-		return r, o.damage
+		return r, oq.op.Damage
 	}
 	if r.Uncounted = t.Uncounted; m.All {
-		return r, o.listOwners(r, m.From)
+		return r, oq.listOwners(r, m.From)
 	}
 	for _, owner := range ownersOf(&i.Attr) {
-		if q := o.inEffect(owner, o.accountOf(owner).OwnerUsage); q.BytesLimit|q.InodesLimit != 0 {
+		if q := oq.inEffect(owner, oq.accountOf(owner).OwnerUsage); q.BytesLimit|q.InodesLimit != 0 {
 			r.List = append(r.List, q)
 		}
 	}
-	return r, o.damage
+	return r, oq.op.Damage
 }
 
 // listOwners adds one page of the table to a reply.
-func (o ownerOp) listOwners(r *wire.OwnerQuotas, from wire.QuotaOwner) (err error) {
+func (oq ownerQuotas) listOwners(r *wire.OwnerQuotas, from wire.QuotaOwner) (err error) {
 	var page []ownerAccount
-	lo, hi := key.OwnersFrom(o.ownerAccounts.id, from)
-	o.tx.Scan(lo, hi, func(k, v []byte) bool {
+	lo, hi := key.OwnersFrom(oq.op.ownerAccounts.id, from)
+	oq.op.Tx.Scan(lo, hi, func(k, v []byte) bool {
 		if len(page) == wire.OwnerQuotasMax {
 			r.More, r.Next = true, key.OwnerOf(k)
 			return false
@@ -102,63 +102,63 @@ func (o ownerOp) listOwners(r *wire.OwnerQuotas, from wire.QuotaOwner) (err erro
 		return err == nil
 	})
 	for _, a := range page {
-		r.List = append(r.List, o.inEffect(a.owner, a.OwnerUsage))
+		r.List = append(r.List, oq.inEffect(a.owner, a.OwnerUsage))
 	}
-	return cmp.Or(err, o.damage)
+	return cmp.Or(err, oq.op.Damage)
 }
 
 // bytesLeft returns the bytes that remain under the quotas of an inode's user and group.
-func (o ownerOp) bytesLeft(i *Inode) (user, group uint64) {
-	if o.table() == nil {
+func (oq ownerQuotas) bytesLeft(i *Inode) (user, group uint64) {
+	if oq.table() == nil {
 		return math.MaxUint64, math.MaxUint64
 	}
 	var remaining [2]uint64
 	for n, owner := range ownersOf(&i.Attr) {
-		q := o.inEffect(owner, o.accountOf(owner).OwnerUsage)
+		q := oq.inEffect(owner, oq.accountOf(owner).OwnerUsage)
 		remaining[n] = left(q.Bytes, q.BytesLimit)
 	}
 	return remaining[0], remaining[1]
 }
 
-// getRoom evaluates wire.GetRoom.
-func (o ownerOp) getRoom(m *wire.GetRoom) (wire.Message, error) {
-	o.name = "statfs"
-	i, err := o.inode(m.Inode)
+// getQuotaSpace evaluates wire.GetRoom.
+func (oq ownerQuotas) getQuotaSpace(m *wire.GetRoom) (wire.Message, error) {
+	oq.op.Name = "statfs"
+	i, err := oq.op.Inode(m.Inode)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := o.volumeOf(i); err != nil {
+	if _, err := oq.op.Volume(i.Volume); err != nil {
 		return nil, err
 	}
-	o.in(i)
-	r := &wire.Room{Tree: math.MaxUint64, ByOwner: o.table() != nil}
-	o.around(i.Attr.Project, func(a *account) { r.Tree = min(r.Tree, left(a.Bytes, a.BytesLimit)) })
-	r.User, r.Group = o.bytesLeft(i)
-	return r, o.damage
+	oq.op.UseVolumeOf(i)
+	r := &wire.Room{Tree: math.MaxUint64, ByOwner: oq.table() != nil}
+	oq.op.around(i.Attr.Project, func(a *account) { r.Tree = min(r.Tree, left(a.Bytes, a.BytesLimit)) })
+	r.User, r.Group = oq.bytesLeft(i)
+	return r, oq.op.Damage
 }
 
 // limitStatFS adds user and group quotas to the reply to wire.StatFS. Any limit on inodes makes clients
 // leave the creation of inodes to the leader.
-func (o ownerOp) limitStatFS(r *wire.StatFSReply, i *Inode) {
-	if o.limitsInodes() {
+func (oq ownerQuotas) limitStatFS(r *wire.StatFSReply, i *Inode) {
+	if oq.limitsInodes() {
 		r.InodesLeft = min(r.InodesLeft, math.MaxUint64-1)
 	}
 	if i.Attr.Type == ashlar.TypeFile {
-		user, group := o.bytesLeft(i)
+		user, group := oq.bytesLeft(i)
 		r.Left = min(r.Left, user, group)
 	}
 }
 
 // checkChown fails if the new user or group of a wire.SetAttr would exceed a quota. As on
 // ext4 and XFS, root may give a file to an owner who is over quota.
-func (o ownerOp) checkChown(m *wire.SetAttr, i *Inode) error {
-	if o.cred.UID == 0 {
+func (oq ownerQuotas) checkChown(m *wire.SetAttr, i *Inode) error {
+	if oq.op.Cred.UID == 0 {
 		return nil
 	}
-	bytes := bytesOf(i)
+	bytes := BytesOf(i)
 	if m.Valid&wire.SetSize != 0 {
 		bytes = int64(m.Size)
 	}
 	uid, gid := m.OwnerAfter(&i.Attr)
-	return o.checkTransfer(i, uid, gid, bytes)
+	return oq.checkTransfer(i, uid, gid, bytes)
 }

@@ -16,10 +16,10 @@ import (
 // Snapshots, space reservations and the deletion of pools rely on N-11. This file adds pools to a volume,
 // and pool_release.go removes them.
 
-// poolOp chooses the pools of files.
-type poolOp struct{ *op }
+// poolChooser chooses the pools of files.
+type poolChooser struct{ op *Op }
 
-func (o *op) pools() poolOp { return poolOp{o} }
+func (o *Op) pools() poolChooser { return poolChooser{o} }
 
 // UsedPool is a pool that may have data of a volume.
 type UsedPool struct {
@@ -56,25 +56,25 @@ func (r *volumePools) index(pool uint32) int {
 }
 
 // recordOf returns the record of a volume, which is empty if it has none. A damaged record fails the operation in settle.
-func (o poolOp) recordOf(v ashlar.VolumeID) (r volumePools) {
-	if o.known != nil { // the leader places the files that a client creates
+func (vp poolChooser) recordOf(v ashlar.VolumeID) (r volumePools) {
+	if vp.op.cache != nil { // the leader places the files that a client creates
 		return r
 	}
-	value, ok := o.tx.Get(key.VolumePools(v))
+	value, ok := vp.op.Tx.Get(key.VolumePools(v))
 	if !ok { // most volumes; decoding would allocate
 		return r
 	}
 	decoded := new(volumePools)
 	if err := key.Decode(value, decoded); err != nil {
-		o.damage = ashlar.E(o.name, ashlar.Corrupt, key.String(key.VolumePools(v)), err)
+		vp.op.Damage = ashlar.E(vp.op.Name, ashlar.Corrupt, key.String(key.VolumePools(v)), err)
 		return r
 	}
 	return *decoded
 }
 
 // all returns the pools that may have data of a volume.
-func (o poolOp) all(id ashlar.VolumeID, vol *Volume) (pools []uint32) {
-	for _, p := range o.recordOf(id).List {
+func (vp poolChooser) all(id ashlar.VolumeID, vol *Volume) (pools []uint32) {
+	for _, p := range vp.recordOf(id).List {
 		pools = append(pools, p.ID)
 	}
 	if pools == nil {
@@ -83,92 +83,100 @@ func (o poolOp) all(id ashlar.VolumeID, vol *Volume) (pools []uint32) {
 	return pools
 }
 
+// SeveralPools returns the pools of a volume if it has more than one, and otherwise nil.
+func (o *Op) SeveralPools(id ashlar.VolumeID) []UsedPool {
+	if r := o.pools().recordOf(id); r.several() {
+		return r.List
+	}
+	return nil
+}
+
 // PoolsOf returns the pools that may have data of a volume or of its snapshots.
 func PoolsOf(tx key.Tx, id ashlar.VolumeID) ([]uint32, error) {
-	o := &op{tx: tx, name: "read the pools of a volume"}
-	vol, err := o.volumeOf(&Inode{Volume: id})
+	o := &Op{Tx: tx, Name: "read the pools of a volume"}
+	vol, err := o.Volume(id)
 	if err != nil {
 		return nil, err
 	}
 	pools := o.pools().all(id, vol)
-	return pools, o.damage
+	return pools, o.Damage
 }
 
 // use must be called before a volume gets an assignment of a pool, or data in it from elsewhere (N-11).
 // It reports whether the pool is new to the volume.
-func (o poolOp) use(id ashlar.VolumeID, vol *Volume, pool uint32) (added bool) {
-	r := o.recordOf(id)
+func (vp poolChooser) use(id ashlar.VolumeID, vol *Volume, pool uint32) (added bool) {
+	r := vp.recordOf(id)
 	if !r.several() {
 		if pool == vol.Pool {
 			return false
 		}
 		var t Trash
-		o.trash().loadTrashRecord(key.Trash(id), &t)
+		vp.op.Load(key.Trash(id), &t)
 		r.List = []UsedPool{{ID: vol.Pool, Trashed: t.Bytes}}
 	}
 	if added = r.index(pool) < 0; added {
 		r.List = append(r.List, UsedPool{ID: pool})
-		key.StoreMark(o.tx, key.PoolVolume(pool, id))
+		key.StoreMark(vp.op.Tx, key.PoolVolume(pool, id))
 	}
 	r.Revision++
-	key.Store(o.tx, key.VolumePools(id), &r)
+	key.Store(vp.op.Tx, key.VolumePools(id), &r)
 	return added
 }
 
 // useLayout calls use for the pools of a layout that a restore of the metadata has given to a file.
-func (o poolOp) useLayout(i *Inode) {
-	vol, _ := o.volumeOrDeleted(i.Volume)
+func (vp poolChooser) useLayout(i *Inode) {
+	vol, _ := vp.volumeOrDeleted(i.Volume)
 	if vol == nil {
 		return
 	}
 	var last uint32
 	for _, g := range i.Object.Layout.AllGroups() {
-		if pool := o.ofGroup(g); pool != 0 && pool != last {
-			o.use(i.Volume, vol, pool)
+		if pool := vp.ofGroup(g); pool != 0 && pool != last {
+			vp.use(i.Volume, vol, pool)
 			last = pool
 		}
 	}
 }
 
 // volumeOrDeleted returns a volume, even if it is in the trash. It returns nil for an erased volume.
-func (o poolOp) volumeOrDeleted(id ashlar.VolumeID) (_ *Volume, inTrash bool) {
-	d := new(deletedVolume)
+func (vp poolChooser) volumeOrDeleted(id ashlar.VolumeID) (_ *Volume, inTrash bool) {
+	d := new(DeletedVolume)
 	switch {
-	case o.trash().loadTrashRecord(key.Volume(id), &d.Volume):
+	case vp.op.Load(key.Volume(id), &d.Volume):
 		return &d.Volume, false
-	case o.trash().loadTrashRecord(key.DeletedVolume(id), d):
+	case vp.op.Load(key.DeletedVolume(id), d):
 		return &d.Volume, true
 	}
 	return nil, false
 }
 
 // detachAll detaches a volume that is being erased from its pools.
-func (o poolOp) detachAll(id ashlar.VolumeID, vol *Volume) {
-	for _, pool := range o.all(id, vol) {
-		o.tx.Delete(key.PoolVolume(pool, id))
+func (vp poolChooser) detachAll(id ashlar.VolumeID, vol *Volume) {
+	for _, pool := range vp.all(id, vol) {
+		vp.op.Tx.Delete(key.PoolVolume(pool, id))
 	}
-	if _, ok := o.tx.Get(key.VolumePools(id)); ok {
-		o.tx.Delete(key.VolumePools(id))
+	if _, ok := vp.op.Tx.Get(key.VolumePools(id)); ok {
+		vp.op.Tx.Delete(key.VolumePools(id))
 	}
 }
 
 // ofGroup returns the pool of a placement group, or 0 if the group was given up.
-func (o poolOp) ofGroup(g ashlar.PGID) uint32 {
+func (vp poolChooser) ofGroup(g ashlar.PGID) uint32 {
 	k := key.Group(g)
-	value, ok := o.tx.Get(k)
+	value, ok := vp.op.Tx.Get(k)
 	if !ok {
 		return 0
 	}
 	pool, err := key.GroupPool(k, value)
-	o.damage = cmp.Or(o.damage, err)
+	vp.op.Damage = cmp.Or(vp.op.Damage, err)
 	return pool
 }
 
 // firstGroup returns the first existing group in the layout of a file, and its pool. Both are 0 if there is none.
-func (o poolOp) firstGroup(i *Inode) (_ ashlar.PGID, pool uint32) {
+func (vp poolChooser) firstGroup(i *Inode) (_ ashlar.PGID, pool uint32) {
 	for _, s := range i.Object.Layout.Segments {
 		for _, g := range s.Groups {
-			if pool = o.ofGroup(g); pool != 0 {
+			if pool = vp.ofGroup(g); pool != 0 {
 				return g, pool
 			}
 		}
@@ -177,20 +185,20 @@ func (o poolOp) firstGroup(i *Inode) (_ ashlar.PGID, pool uint32) {
 }
 
 // ofLayout returns the pool that has the data of a file, or 0 if its layout has no existing group.
-func (o poolOp) ofLayout(i *Inode) uint32 {
-	_, pool := o.firstGroup(i)
+func (vp poolChooser) ofLayout(i *Inode) uint32 {
+	_, pool := vp.firstGroup(i)
 	return pool
 }
 
 // inherited returns the pool for new files in a directory, and the directory to which that pool is assigned.
-func (o poolOp) inherited(id ashlar.VolumeID, vol *Volume, dir ashlar.Inode) (pool uint32, from ashlar.Inode) {
+func (vp poolChooser) inherited(id ashlar.VolumeID, vol *Volume, dir ashlar.Inode) (pool uint32, from ashlar.Inode) {
 	for dir != 0 && key.Live(dir) != vol.Root {
-		n, assigned, err := key.LoadNumber(o.tx, key.DirectoryPool(id, key.Live(dir)))
-		if o.damage = cmp.Or(o.damage, err); assigned {
+		n, assigned, err := key.LoadNumber(vp.op.Tx, key.DirectoryPool(id, key.Live(dir)))
+		if vp.op.Damage = cmp.Or(vp.op.Damage, err); assigned {
 			return uint32(n), dir
 		}
-		i := o.inodeIfAny(dir)
-		if !hasName(i) {
+		i := vp.op.InodeIfAny(dir)
+		if !HasName(i) {
 			break
 		}
 		dir = i.Parent
@@ -199,12 +207,12 @@ func (o poolOp) inherited(id ashlar.VolumeID, vol *Volume, dir ashlar.Inode) (po
 }
 
 // ofInode returns the pool of a file, or the pool for new files in a directory.
-func (o poolOp) ofInode(i *Inode, vol *Volume) (pool uint32, from ashlar.Inode) {
+func (vp poolChooser) ofInode(i *Inode, vol *Volume) (pool uint32, from ashlar.Inode) {
 	if i.Attr.Type == ashlar.TypeDir {
-		return o.inherited(i.Volume, vol, i.Attr.Inode)
+		return vp.inherited(i.Volume, vol, i.Attr.Inode)
 	}
-	if pool = o.ofLayout(i); pool == 0 {
-		pool, _ = o.inherited(i.Volume, vol, i.Parent)
+	if pool = vp.ofLayout(i); pool == 0 {
+		pool, _ = vp.inherited(i.Volume, vol, i.Parent)
 	}
 	return pool, 0
 }
@@ -219,48 +227,70 @@ type destination struct {
 }
 
 // destinationIn returns the destination of more data for a file of a volume, or of new files in a directory.
-func (o poolOp) destinationIn(vol *Volume, i *Inode) destination {
-	to := destination{pool: vol.Pool, policy: vol.Policy, image: isImageVolume(vol)}
-	if r := o.recordOf(i.Volume); r.several() {
-		if to.group, to.pool = o.firstGroup(i); to.group == 0 {
-			to.pool, _ = o.ofInode(i, vol)
+func (vp poolChooser) destinationIn(vol *Volume, i *Inode) destination {
+	to := destination{pool: vol.Pool, policy: vol.Policy, image: IsImageVolume(vol)}
+	if r := vp.recordOf(i.Volume); r.several() {
+		if to.group, to.pool = vp.firstGroup(i); to.group == 0 {
+			to.pool, _ = vp.ofInode(i, vol)
 		}
 	}
 	return to
 }
 
 // destinationOf is destinationIn for the volume of an inode.
-func (o poolOp) destinationOf(i *Inode) (destination, error) {
-	vol, err := o.volumeOf(i)
+func (vp poolChooser) destinationOf(i *Inode) (destination, error) {
+	vol, err := vp.op.Volume(i.Volume)
 	if err != nil {
 		return destination{}, err
 	}
-	return o.destinationIn(vol, i), nil
+	return vp.destinationIn(vol, i), nil
 }
 
 // checkUnnamed fails while a new file in a directory would get no placement group. A file without
 // a name has no directory from which it could get its pool later.
-func (o poolOp) checkUnnamed(dir *Inode, vol *Volume) error {
-	to := o.destinationIn(vol, dir)
+func (vp poolChooser) checkUnnamed(dir *Inode, vol *Volume) error {
+	to := vp.destinationIn(vol, dir)
 	if to.pool == vol.Pool {
 		return nil
 	}
-	if groups, err := o.env.Placer.Choose(to.pool, 1, 0); len(groups) == 0 {
-		return cmp.Or(err, o.fail(ashlar.NoSpace, ""))
+	if groups, err := vp.op.Env.Placer.Choose(to.pool, 1, 0); len(groups) == 0 {
+		return cmp.Or(err, vp.op.Fail(ashlar.NoSpace, ""))
 	}
 	return nil
 }
 
-// checkSamePool refuses to share data between pools. The caller of a copy that may share data then copies
+// CheckSamePool refuses to share data between pools. The caller of a copy that may share data then copies
 // the bytes, so that the new file has the replicas of its own directory.
-func (o poolOp) checkSamePool(src, dst *Inode) error {
-	from, err := o.destinationOf(src)
+func (o *Op) CheckSamePool(src, dst *Inode) error {
+	from, err := o.pools().destinationOf(src)
 	if err != nil {
 		return err
 	}
-	to, err := o.destinationOf(dst)
+	to, err := o.pools().destinationOf(dst)
 	if err == nil && from.pool != to.pool {
-		err = o.reject(ashlar.CrossVolume, "the source and the destination are in different pools, so they cannot share data")
+		err = o.Reject(ashlar.CrossVolume, "the source and the destination are in different pools, so they cannot share data")
 	}
 	return err
+}
+
+// countTrashed adds the size of a trashed file to its pool, or with leaves subtracts it. The caller has
+// updated the total of the trash.
+func (vp poolChooser) countTrashed(i *Inode, leaves bool) {
+	size := uint64(BytesOf(i))
+	if size == 0 {
+		return
+	}
+	r := vp.recordOf(i.Volume)
+	if !r.several() {
+		return
+	}
+	if n := r.index(vp.ofLayout(i)); n >= 0 && leaves {
+		r.List[n].Trashed -= min(size, r.List[n].Trashed)
+	} else if n >= 0 {
+		r.List[n].Trashed += size
+	}
+	for n := range r.List { // a file whose groups were given up has no pool any more
+		r.List[n].Trashed = min(r.List[n].Trashed, vp.op.Trash().Record(i.Volume).Bytes)
+	}
+	key.Store(vp.op.Tx, key.VolumePools(i.Volume), &r)
 }

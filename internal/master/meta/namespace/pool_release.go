@@ -10,7 +10,7 @@ import (
 )
 
 // A volume can get a layout in a pool only from an assignment of that pool, from its own pool, from another
-// of its layouts, or after a call of poolOp.use. So if one state has no such assignment and no such layout,
+// of its layouts, or after a call of poolChooser.use. So if one state has no such assignment and no such layout,
 // no later state with the same revision has one. A search may therefore run outside the evaluator.
 
 // searchPage is the number of inodes that a search reads between two checks for its cancellation.
@@ -36,7 +36,7 @@ type PoolSearch struct {
 // tx must show one state throughout. The files in earlier are tried first, so that a repeated search rarely
 // reads all inodes. The search ends when canceled returns an error.
 func SearchPools(tx key.Tx, only uint32, earlier map[ExtraPool]ashlar.Inode, canceled func() error) (*PoolSearch, error) {
-	o := (&op{tx: tx, name: "search the users of pools"}).pools()
+	o := (&Op{Tx: tx, Name: "search the users of pools"}).pools()
 	s := &PoolSearch{Users: map[ExtraPool]ashlar.Inode{}, revisions: map[ashlar.VolumeID]uint64{}}
 	var extra []ExtraPool
 	for _, id := range o.volumesWithRecords() {
@@ -55,33 +55,33 @@ func SearchPools(tx key.Tx, only uint32, earlier map[ExtraPool]ashlar.Inode, can
 	}
 	s.unused = len(extra)
 	if err := s.searchAssignments(o, canceled); err != nil || s.unused == 0 {
-		return s, cmp.Or(err, o.damage)
+		return s, cmp.Or(err, o.op.Damage)
 	}
 	pools := o.poolsOfGroups()
 	for _, e := range extra {
-		if i := o.inodeIfAny(earlier[e]); i != nil {
+		if i := o.op.InodeIfAny(earlier[e]); i != nil {
 			s.noteFile(i, pools)
 		}
 	}
 	err := s.searchFiles(o, pools, canceled)
-	return s, cmp.Or(err, o.damage)
+	return s, cmp.Or(err, o.op.Damage)
 }
 
-func (o poolOp) volumesWithRecords() (ids []ashlar.VolumeID) {
+func (vp poolChooser) volumesWithRecords() (ids []ashlar.VolumeID) {
 	lo, hi := key.Range(0, key.KindVolumePools)
-	o.tx.Scan(lo, hi, func(k, _ []byte) bool {
+	vp.op.Tx.Scan(lo, hi, func(k, _ []byte) bool {
 		ids = append(ids, ashlar.VolumeID(key.Tail32(k, 0)))
 		return true
 	})
 	return ids
 }
 
-func (o poolOp) poolsOfGroups() map[ashlar.PGID]uint32 {
+func (vp poolChooser) poolsOfGroups() map[ashlar.PGID]uint32 {
 	pools := map[ashlar.PGID]uint32{}
 	lo, hi := key.Range(0, key.KindGroup)
-	o.tx.Scan(lo, hi, func(k, value []byte) bool {
+	vp.op.Tx.Scan(lo, hi, func(k, value []byte) bool {
 		pool, err := key.GroupPool(k, value)
-		pools[ashlar.PGID(key.Tail32(k, 0))], o.damage = pool, cmp.Or(o.damage, err)
+		pools[ashlar.PGID(key.Tail32(k, 0))], vp.op.Damage = pool, cmp.Or(vp.op.Damage, err)
 		return err == nil
 	})
 	return pools
@@ -103,10 +103,10 @@ func (s *PoolSearch) noteFile(i *Inode, pools map[ashlar.PGID]uint32) {
 	}
 }
 
-func (s *PoolSearch) searchAssignments(o poolOp, canceled func() error) error {
+func (s *PoolSearch) searchAssignments(o poolChooser, canceled func() error) error {
 	for lo, hi := key.Range(0, key.KindDirectoryPool); ; {
 		list := o.scanAssignments(lo, hi)
-		if err := cmp.Or(o.damage, canceled()); err != nil || len(list) == 0 {
+		if err := cmp.Or(o.op.Damage, canceled()); err != nil || len(list) == 0 {
 			return err
 		}
 		for _, a := range list {
@@ -121,20 +121,20 @@ func (s *PoolSearch) searchAssignments(o poolOp, canceled func() error) error {
 }
 
 // isObsolete reports whether the directory of an assignment is neither live, nor in the trash, nor in a snapshot.
-func (o poolOp) isObsolete(a assignment) bool {
-	volume, err := volumeOfInode(o.tx, a.dir)
-	o.damage = cmp.Or(o.damage, err)
+func (vp poolChooser) isObsolete(a assignment) bool {
+	volume, err := volumeOfInode(vp.op.Tx, a.dir)
+	vp.op.Damage = cmp.Or(vp.op.Damage, err)
 	return volume == 0 && err == nil
 }
 
 // searchFiles reads the inodes until every extra pool has a user. They include the trashed files, the old
 // versions of objects, and the holders of the data of snapshots.
-func (s *PoolSearch) searchFiles(o poolOp, pools map[ashlar.PGID]uint32, canceled func() error) (err error) {
+func (s *PoolSearch) searchFiles(o poolChooser, pools map[ashlar.PGID]uint32, canceled func() error) (err error) {
 	from, hi := key.Range(key.VolumePartition, key.KindInode)
 	for from != nil && s.unused > 0 && err == nil {
 		lo, n := from, 0
 		from = nil
-		o.tx.Scan(lo, hi, func(k, value []byte) bool {
+		o.op.Tx.Scan(lo, hi, func(k, value []byte) bool {
 			if n++; n > searchPage {
 				from = slices.Clone(k)
 				return false
@@ -166,11 +166,11 @@ func (s *PoolSearch) HasObsolete() bool { return len(s.obsolete) > 0 }
 // Release detaches an extra pool without a user from its volume. It reports false if the volume may have
 // begun to use the pool since the search.
 func (s *PoolSearch) Release(tx key.Tx, e ExtraPool) (bool, error) {
-	o := (&op{tx: tx, name: "release pool"}).pools()
+	o := (&Op{Tx: tx, Name: "release pool"}).pools()
 	r := o.recordOf(e.Volume)
 	n := r.index(e.Pool)
 	if n < 0 { // the volume was erased
-		return o.damage == nil, o.damage
+		return o.op.Damage == nil, o.op.Damage
 	}
 	if user, searched := s.Users[e]; !searched || user != 0 || r.Revision != s.revisions[e.Volume] {
 		return false, nil
@@ -183,18 +183,18 @@ func (s *PoolSearch) Release(tx key.Tx, e ExtraPool) (bool, error) {
 
 // ExplainPoolUser says how an inode uses an extra pool of a volume, and how to end that. The inode may be 0.
 func ExplainPoolUser(tx key.Tx, id ashlar.VolumeID, ino ashlar.Inode) string {
-	o := (&op{tx: tx, name: "explain pool"}).pools()
+	o := (&Op{Tx: tx, Name: "explain pool"}).pools()
 	vol, inTrash := o.volumeOrDeleted(id)
 	if vol == nil || ino == 0 {
 		return "the pools of a volume have just changed; try again"
 	}
-	i, path := o.inodeIfAny(ino), ashlar.Printable(vol.Name+":"+o.pathOf(ino))
+	i, path := o.op.InodeIfAny(ino), ashlar.Printable(vol.Name+":"+o.pathOf(ino))
 	switch {
 	case inTrash:
 		return fmt.Sprintf("the deleted volume %s uses this pool; erase it with `ashlar trash empty --volume %[1]s`", vol.Name)
-	case hasName(i) && i.Attr.Type == ashlar.TypeDir:
+	case HasName(i) && i.Attr.Type == ashlar.TypeDir:
 		return "the pool is assigned to " + path + "; `ashlar pool directories` lists all such directories, and `ashlar pool unassign` removes an assignment"
-	case hasName(i):
+	case HasName(i):
 		return "the pool still has files, such as " + path + "; delete them, or replace them with copies"
 	case i == nil || i.Attr.Type == ashlar.TypeDir:
 		return fmt.Sprintf("the pool is assigned to a deleted directory of volume %s; empty its trash, and delete the snapshots that have the directory", vol.Name)

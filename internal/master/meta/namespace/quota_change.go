@@ -27,28 +27,28 @@ type QuotaLog interface {
 
 // noteQuota notes the quota of a directory that is about to be removed or renamed, if it has one.
 // The directory must still have its old name.
-func (o quotaOp) noteQuota(i *Inode, renamed bool) {
-	o.in(i)
-	a := o.heads(i)
+func (dq directoryQuotas) noteQuota(i *Inode, renamed bool) {
+	dq.op.UseVolumeOf(i)
+	a := dq.quotaOf(i)
 	if a == nil {
 		return
 	}
-	c := QuotaChange{Path: FullPath(o.tx, a.Dir), Limits: a.Usage, UID: o.cred.UID}
+	c := QuotaChange{Path: FullPath(dq.op.Tx, a.Dir), Limits: a.Usage, UID: dq.op.Cred.UID}
 	if renamed {
 		c.renamed = a.Dir
 	}
-	o.quotaChanges = append(o.quotaChanges, c)
+	dq.op.quotaChanges = append(dq.op.quotaChanges, c)
 }
 
 // noteVolumeQuotas notes all quotas of a volume that is about to be deleted.
-func (o quotaOp) noteVolumeQuotas(root *Inode, v *Volume) {
-	o.in(root)
+func (dq directoryQuotas) noteVolumeQuotas(root *Inode, v *Volume) {
+	dq.op.UseVolumeOf(root)
 	var quotas []Quota
-	if a := o.account(0); a != nil && a.BytesLimit|a.InodesLimit != 0 {
+	if a := dq.op.account(0); a != nil && a.BytesLimit|a.InodesLimit != 0 {
 		quotas = append(quotas, Quota{Usage: a.Usage, Dir: v.Root})
 	}
-	lo, hi := key.Range(o.partition, key.KindQuota)
-	o.tx.Scan(lo, hi, func(_, value []byte) bool {
+	lo, hi := key.Range(dq.op.partition, key.KindQuota)
+	dq.op.Tx.Scan(lo, hi, func(_, value []byte) bool {
 		var q Quota // a damaged record must not prevent the deletion
 		if key.Decode(value, &q) == nil && q.Volume == root.Volume && q.Dir != 0 {
 			quotas = append(quotas, q)
@@ -56,25 +56,25 @@ func (o quotaOp) noteVolumeQuotas(root *Inode, v *Volume) {
 		return true
 	})
 	for _, q := range quotas {
-		if path := FullPath(o.tx, q.Dir); path != "" { // otherwise it was noted when its directory was removed
-			o.quotaChanges = append(o.quotaChanges, QuotaChange{Path: path, Limits: q.Usage, WithVolume: true})
+		if path := FullPath(dq.op.Tx, q.Dir); path != "" { // otherwise it was noted when its directory was removed
+			dq.op.quotaChanges = append(dq.op.quotaChanges, QuotaChange{Path: path, Limits: q.Usage, WithVolume: true})
 		}
 	}
 }
 
 // resolveMovedQuotas fills in the new paths of the directories that a rename has just moved.
-func (o quotaOp) resolveMovedQuotas() {
-	for n := range o.quotaChanges {
-		if c := &o.quotaChanges[n]; c.renamed != 0 {
-			c.MovedTo, c.renamed = FullPath(o.tx, c.renamed), 0
+func (dq directoryQuotas) resolveMovedQuotas() {
+	for n := range dq.op.quotaChanges {
+		if c := &dq.op.quotaChanges[n]; c.renamed != 0 {
+			c.MovedTo, c.renamed = FullPath(dq.op.Tx, c.renamed), 0
 		}
 	}
 }
 
 // logQuotaChanges passes the noted changes to Env.Quotas.
-func (o quotaOp) logQuotaChanges() error {
-	if len(o.quotaChanges) == 0 || o.env.Quotas == nil {
+func (dq directoryQuotas) logQuotaChanges() error {
+	if len(dq.op.quotaChanges) == 0 || dq.op.Env.Quotas == nil {
 		return nil
 	}
-	return o.env.Quotas.QuotasChanged(o.tx, o.session, o.by, o.quotaChanges)
+	return dq.op.Env.Quotas.QuotasChanged(dq.op.Tx, dq.op.Session, dq.op.By, dq.op.quotaChanges)
 }

@@ -18,13 +18,13 @@ const countedAtOnceMax = 128
 // checked against the new usage. It leaves the rest of a large tree to Recount.
 func recountMoved(tx key.Tx, queue []marking) error {
 	for budget := countedAtOnceMax; budget > 0 && len(queue) > 0; queue = queue[1:] {
-		o := &op{tx: tx, name: "recount"}
+		o := &Op{Tx: tx, Name: "recount"}
 		n, err := o.quota().recountDirectory(queue[0].dir, budget)
 		if err != nil {
 			return err
 		}
 		queue, budget = append(queue, o.marks...), budget-n
-		if err := o.settle(); err != nil {
+		if err := o.Finish(); err != nil {
 			return err
 		}
 	}
@@ -34,8 +34,8 @@ func recountMoved(tx key.Tx, queue []marking) error {
 // checkTreeFits fails with ashlar.Quota if a directory tree does not fit into a project. It changes no account.
 // Of a large tree it measures only a part, so the move may still exceed the limit. A full quota therefore
 // accepts no such tree.
-func (o quotaOp) checkTreeFits(top *Inode, project uint32) error {
-	inodes, bytes, complete, err := o.measureTree(top)
+func (dq directoryQuotas) checkTreeFits(top *Inode, project uint32) error {
+	inodes, bytes, complete, err := dq.measureTree(top)
 	if err != nil {
 		return err
 	}
@@ -43,34 +43,34 @@ func (o quotaOp) checkTreeFits(top *Inode, project uint32) error {
 		bytes++
 	}
 	fits := true
-	o.around(project, func(a *account) {
-		if counted, _ := o.within(top.Attr.Project, a.project); !counted {
+	dq.op.around(project, func(a *account) {
+		if counted, _ := dq.within(top.Attr.Project, a.project); !counted {
 			fits = fits && inodes <= left(a.Inodes, a.InodesLimit) && bytes <= left(a.Bytes, a.BytesLimit)
 		}
 	})
 	if !fits {
-		return o.fail(ashlar.Quota, "")
+		return dq.op.Fail(ashlar.Quota, "")
 	}
-	return o.damage
+	return dq.op.Damage
 }
 
 // measureTree sums the usage of an inode and of up to measuredMax entries below it.
-func (o quotaOp) measureTree(top *Inode) (inodes, bytes uint64, complete bool, _ error) {
+func (dq directoryQuotas) measureTree(top *Inode) (inodes, bytes uint64, complete bool, _ error) {
 	queue, seen, budget := []*Inode{top}, map[ashlar.Inode]bool{}, measuredMax
 	for ; len(queue) > 0; queue = queue[1:] {
 		i := queue[0]
-		if a := o.heads(i); a != nil {
+		if a := dq.quotaOf(i); a != nil {
 			inodes, bytes = inodes+a.Inodes, bytes+a.Bytes
 			continue
 		}
-		inodes, bytes = inodes+1, bytes+uint64(bytesOf(i))
+		inodes, bytes = inodes+1, bytes+uint64(BytesOf(i))
 		if i.Entries == 0 || budget == 0 {
 			continue
 		}
 		var listed []Listed
 		var failed error
 		lo, hi := key.Range64(key.KindCookie, i.Attr.Inode)
-		o.tx.Scan(lo, hi, func(_, v []byte) bool {
+		dq.op.Tx.Scan(lo, hi, func(_, v []byte) bool {
 			var l Listed
 			failed = key.Decode(v, &l)
 			listed, budget = append(listed, l), budget-1
@@ -80,7 +80,7 @@ func (o quotaOp) measureTree(top *Inode) (inodes, bytes uint64, complete bool, _
 			if seen[l.Inode] { // a hard link
 				continue
 			}
-			child, err := o.child(&Dentry{Inode: l.Inode})
+			child, err := dq.op.Child(l.Inode)
 			if err = cmp.Or(failed, err); err != nil {
 				return 0, 0, false, err
 			}

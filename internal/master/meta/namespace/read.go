@@ -7,9 +7,9 @@ import (
 )
 
 // lookup evaluates wire.Lookup.
-func (o *op) lookup(m *wire.Lookup) (wire.Message, error) {
-	o.name = "lookup"
-	dir, err := o.directory(m.Parent)
+func (o *Op) lookup(m *wire.Lookup) (wire.Message, error) {
+	o.Name = "lookup"
+	dir, err := o.Directory(m.Parent)
 	if err != nil {
 		return nil, err
 	}
@@ -17,23 +17,23 @@ func (o *op) lookup(m *wire.Lookup) (wire.Message, error) {
 	case ".":
 		return o.entry(dir), nil
 	case "..":
-		up, err := o.inode(dir.Parent)
+		up, err := o.Inode(dir.Parent)
 		if err != nil {
 			return nil, err
 		}
 		return o.entry(up), nil
 	}
-	if err := o.checkName(m.Name); err != nil {
+	if err := o.CheckName(m.Name); err != nil {
 		return nil, err
 	}
-	d, ok, err := o.find(dir, m.Name)
+	d, ok, err := o.Find(dir, m.Name)
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
-		return nil, o.fail(ashlar.NotExist, m.Name)
+		return nil, o.Fail(ashlar.NotExist, m.Name)
 	}
-	i, err := o.child(&d)
+	i, err := o.Child(d.Inode)
 	if err != nil {
 		return nil, err
 	}
@@ -43,9 +43,9 @@ func (o *op) lookup(m *wire.Lookup) (wire.Message, error) {
 }
 
 // getAttr evaluates wire.GetAttr.
-func (o *op) getAttr(m *wire.GetAttr) (wire.Message, error) {
-	o.name = "getattr"
-	i, err := o.inode(m.Inode)
+func (o *Op) getAttr(m *wire.GetAttr) (wire.Message, error) {
+	o.Name = "getattr"
+	i, err := o.Inode(m.Inode)
 	if err != nil {
 		return nil, err
 	}
@@ -53,16 +53,16 @@ func (o *op) getAttr(m *wire.GetAttr) (wire.Message, error) {
 }
 
 // findHome evaluates wire.FindHome.
-func (o *op) findHome(m *wire.FindHome) (wire.Message, error) {
-	o.name = "find directory"
-	i, err := o.inode(m.Inode)
+func (o *Op) findHome(m *wire.FindHome) (wire.Message, error) {
+	o.Name = "find directory"
+	i, err := o.Inode(m.Inode)
 	if err != nil {
 		return nil, err
 	}
-	if _, named := Path(o.tx, m.Inode); !named || isVolumeRoot(i) {
-		return nil, o.fail(ashlar.NotExist, "")
+	if _, named := Path(o.Tx, m.Inode); !named || IsVolumeRoot(i) {
+		return nil, o.Fail(ashlar.NotExist, "")
 	}
-	dir, err := o.inode(i.Parent)
+	dir, err := o.Inode(i.Parent)
 	if err != nil {
 		return nil, err
 	}
@@ -70,14 +70,14 @@ func (o *op) findHome(m *wire.FindHome) (wire.Message, error) {
 }
 
 // findPath evaluates wire.FindPath.
-func (o *op) findPath(m *wire.FindPath) (wire.Message, error) {
-	o.name = "find path"
-	if _, err := o.inode(m.Inode); err != nil {
+func (o *Op) findPath(m *wire.FindPath) (wire.Message, error) {
+	o.Name = "find path"
+	if _, err := o.Inode(m.Inode); err != nil {
 		return nil, err
 	}
-	switch path, fits := Path(o.tx, m.Inode); {
+	switch path, fits := Path(o.Tx, m.Inode); {
 	case path == "":
-		return nil, o.fail(ashlar.NotExist, "")
+		return nil, o.Fail(ashlar.NotExist, "")
 	case fits:
 		return &wire.FoundPath{Path: path}, nil
 	}
@@ -85,30 +85,30 @@ func (o *op) findPath(m *wire.FindPath) (wire.Message, error) {
 }
 
 // readlink evaluates wire.Readlink.
-func (o *op) readlink(m *wire.Readlink) (wire.Message, error) {
-	o.name = "readlink"
-	i, err := o.inode(m.Inode)
+func (o *Op) readlink(m *wire.Readlink) (wire.Message, error) {
+	o.Name = "readlink"
+	i, err := o.Inode(m.Inode)
 	if err != nil {
 		return nil, err
 	}
 	if i.Attr.Type != ashlar.TypeSymlink {
-		return nil, o.reject(ashlar.Invalid, "the file is not a symbolic link")
+		return nil, o.Reject(ashlar.Invalid, "the file is not a symbolic link")
 	}
 	return &wire.ReadlinkReply{Target: i.Target}, nil
 }
 
 // access evaluates wire.Access; it asks, so Cred.Checked means nothing.
-func (o *op) access(m *wire.Access) (wire.Message, error) {
-	o.name = "access"
-	i, err := o.inode(m.Inode)
+func (o *Op) access(m *wire.Access) (wire.Message, error) {
+	o.Name = "access"
+	i, err := o.Inode(m.Inode)
 	switch {
 	case err != nil:
 		return nil, err
-	case m.Mask > mayRead|mayWrite|mayExec:
-		return nil, o.reject(ashlar.Invalid, "the permission check has unknown bits in its access mask")
+	case m.Mask > MayRead|MayWrite|MayExec:
+		return nil, o.Reject(ashlar.Invalid, "the permission check has unknown bits in its access mask")
 	}
-	if m.Mask&mayWrite != 0 {
-		if err := checkLive(o.name, m.Inode); err != nil {
+	if m.Mask&MayWrite != 0 {
+		if err := checkLive(o.Name, m.Inode); err != nil {
 			return nil, err
 		}
 	}
@@ -123,20 +123,20 @@ const readdirBytes = 2 << 20
 
 // readdir evaluates wire.Readdir. With Plus the caller must also be able to
 // search the directory; one that is not asks without.
-func (o *op) readdir(m *wire.Readdir) (wire.Message, error) {
-	o.name = "readdir"
-	dir, err := o.inode(m.Inode)
+func (o *Op) readdir(m *wire.Readdir) (wire.Message, error) {
+	o.Name = "readdir"
+	dir, err := o.Inode(m.Inode)
 	if err != nil {
 		return nil, err
 	}
 	if dir.Attr.Type != ashlar.TypeDir {
-		return nil, o.fail(ashlar.NotDir, "")
+		return nil, o.Fail(ashlar.NotDir, "")
 	}
-	mask := uint16(mayRead)
+	mask := uint16(MayRead)
 	if m.Plus {
-		mask |= mayExec
+		mask |= MayExec
 	}
-	if err := o.may(dir, mask); err != nil {
+	if err := o.CheckAccess(dir, mask); err != nil {
 		return nil, err
 	}
 	r := &wire.ReaddirReply{Plus: m.Plus, Parent: dir.Parent, Dir: wire.Leased{Attr: dir.Attr}}
@@ -157,7 +157,7 @@ func (o *op) readdir(m *wire.Readdir) (wire.Message, error) {
 }
 
 // list fills in names by cookie.
-func (o *op) list(r *wire.ReaddirReply, m *wire.Readdir) error {
+func (o *Op) list(r *wire.ReaddirReply, m *wire.Readdir) error {
 	limit := int(m.Limit)
 	if limit == 0 || limit > wire.ReaddirMax {
 		limit = wire.ReaddirMax
@@ -166,14 +166,14 @@ func (o *op) list(r *wire.ReaddirReply, m *wire.Readdir) error {
 	var failed error
 	size := 0
 	r.EOF = true
-	o.tx.Scan(key.Cookie(m.Inode, m.Cookie+1), hi, func(k, v []byte) bool {
+	o.Tx.Scan(key.Cookie(m.Inode, m.Cookie+1), hi, func(k, v []byte) bool {
 		if len(r.Entries) == limit || size > readdirBytes {
 			r.EOF = false
 			return false
 		}
 		var l Listed
 		if failed = key.Decode(v, &l); failed != nil {
-			failed = ashlar.E(o.name, ashlar.Corrupt, key.String(k), failed)
+			failed = ashlar.E(o.Name, ashlar.Corrupt, key.String(k), failed)
 			return false
 		}
 		r.Entries = append(r.Entries, wire.DirEntry{
@@ -186,7 +186,7 @@ func (o *op) list(r *wire.ReaddirReply, m *wire.Readdir) error {
 }
 
 // listAttrs fills in attributes and layouts. It ends the page early if the layouts are large.
-func (o *op) listAttrs(r *wire.ReaddirReply) error {
+func (o *Op) listAttrs(r *wire.ReaddirReply) error {
 	const segmentBytes = 12 + 4*ashlar.StripeWidthMax
 	segments := 0
 	for n := range r.Entries {
@@ -195,7 +195,7 @@ func (o *op) listAttrs(r *wire.ReaddirReply) error {
 			break
 		}
 		e := &r.Entries[n]
-		i, err := o.child(&Dentry{Inode: e.Inode})
+		i, err := o.Child(e.Inode)
 		if err != nil {
 			return err
 		}

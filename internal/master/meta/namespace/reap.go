@@ -34,17 +34,17 @@ func inPartition[T ~uint64](from T) T {
 // Reap trashes or removes an orphan that nobody has open any more. It does nothing if
 // the inode is not one.
 func Reap(tx key.Tx, ino ashlar.Inode) error {
-	o := &op{tx: tx, name: "reap"}
+	o := &Op{Tx: tx, Name: "reap"}
 	if _, ok := tx.Get(key.Orphan(ino)); !ok || Shared(tx, ino) {
 		return nil
 	}
-	i, err := o.inode(ino)
+	i, err := o.Inode(ino)
 	if err != nil {
 		return err
 	}
 	tx.Delete(key.Orphan(ino))
-	o.trash().closeOrphan(i)
-	return o.settle()
+	o.Trash().closeOrphan(i)
+	return o.Finish()
 }
 
 // Deletions returns up to limit layers whose chunks are to be deleted, from
@@ -90,7 +90,7 @@ func DeletionDone(tx key.Tx, group ashlar.PGID, layers []ashlar.LayerID) error {
 // tells whether there are more. Files that are open become orphans.
 func ReapTree(tx key.Tx, now int64, opens OpenTable, limit int) (more bool, err error) {
 	for limit > 0 {
-		o := &op{tx: tx, env: &Env{Now: now, Opens: opens}, name: "remove deleted directory tree"}
+		o := &Op{Tx: tx, Env: &Env{Now: now, Opens: opens}, Name: "remove deleted directory tree"}
 		dir, ok := o.nextReaping()
 		if !ok {
 			return false, nil
@@ -104,9 +104,9 @@ func ReapTree(tx key.Tx, now int64, opens OpenTable, limit int) (more bool, err 
 	return true, nil
 }
 
-func (o *op) nextReaping() (dir ashlar.Inode, ok bool) {
+func (o *Op) nextReaping() (dir ashlar.Inode, ok bool) {
 	lo, hi := key.Range(key.VolumePartition, key.KindReaping)
-	o.tx.Scan(lo, hi, func(k, _ []byte) bool {
+	o.Tx.Scan(lo, hi, func(k, _ []byte) bool {
 		dir, ok = ashlar.Inode(key.Tail64(k, 0)), true
 		return false
 	})
@@ -115,8 +115,8 @@ func (o *op) nextReaping() (dir ashlar.Inode, ok bool) {
 
 // reapDirectory removes up to limit names of a directory, and the directory
 // once it is empty. Directories in it are queued in its place.
-func (o *op) reapDirectory(ino ashlar.Inode, limit int) (int, error) {
-	dir, err := o.inode(ino)
+func (o *Op) reapDirectory(ino ashlar.Inode, limit int) (int, error) {
+	dir, err := o.Inode(ino)
 	if err != nil {
 		return 0, err
 	}
@@ -124,7 +124,7 @@ func (o *op) reapDirectory(ino ashlar.Inode, limit int) (int, error) {
 	var cookies []uint64
 	var failed error
 	lo, hi := key.Range64(key.KindCookie, ino)
-	o.tx.Scan(lo, hi, func(k, v []byte) bool {
+	o.Tx.Scan(lo, hi, func(k, v []byte) bool {
 		var l Listed
 		failed = key.Decode(v, &l)
 		names, cookies = append(names, l), append(cookies, key.Tail64(k, 1))
@@ -135,28 +135,28 @@ func (o *op) reapDirectory(ino ashlar.Inode, limit int) (int, error) {
 	}
 	children := make([]*Inode, len(names))
 	for n, l := range names {
-		if children[n], err = o.child(&Dentry{Inode: l.Inode}); err != nil {
+		if children[n], err = o.Child(l.Inode); err != nil {
 			return 0, err
 		}
 	}
 	for n, l := range names {
-		o.summaries().dropSummary(children[n])
+		o.Summaries().DropSummary(children[n])
 		o.dropName(dir, l.Name, Dentry{Inode: l.Inode, Type: l.Type, Cookie: cookies[n]})
 		if i := children[n]; l.Type == ashlar.TypeDir {
 			i.Attr.Nlink = 0
-			o.put(i)
-			key.StoreMark(o.tx, key.Reaping(l.Inode))
-		} else if i, err = o.child(&Dentry{Inode: l.Inode}); err != nil { // again: two names of one file
+			o.Put(i)
+			key.StoreMark(o.Tx, key.Reaping(l.Inode))
+		} else if i, err = o.Child(l.Inode); err != nil { // again: two names of one file
 			return 0, err
 		} else {
 			o.unlink(i, ino, cookies[n])
 		}
 	}
 	if dir.Entries == 0 {
-		o.tx.Delete(key.Reaping(ino))
-		o.destroy(dir)
+		o.Tx.Delete(key.Reaping(ino))
+		o.Destroy(dir)
 	} else {
-		o.put(dir)
+		o.Put(dir)
 	}
-	return len(names), o.settle()
+	return len(names), o.Finish()
 }

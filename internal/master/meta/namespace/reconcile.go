@@ -25,31 +25,31 @@ func (offline) IsOpen(ashlar.Inode) bool                          { return false
 func (offline) OpenElsewhere(ashlar.Inode, ashlar.SessionID) bool { return false }
 func (offline) Choose(uint32, int, uint64) ([]ashlar.PGID, error) { return nil, ashlar.NotReady }
 
-func offlineOp(tx key.Tx, now int64) *op {
+func OfflineOp(tx key.Tx, now int64) *Op {
 	env := &Env{Now: now, Opens: offline{}, Placer: offline{}}
-	return &op{tx: tx, env: env, cred: &ashlar.Cred{}, name: "reconcile metadata", done: true}
+	return &Op{Tx: tx, Env: env, Cred: &ashlar.Cred{}, Name: "reconcile metadata", IgnoreQuotas: true}
 }
 
 // PendingCut returns the truncation or freeze of a file whose field Cutting is set.
-func PendingCut(tx key.Tx, i *Inode) (gen ashlar.Generation, size uint64, heads []ashlar.LayerID, err error) {
+func PendingCut(tx key.Tx, i *Inode) (gen ashlar.Generation, size uint64, tops []ashlar.LayerID, err error) {
 	var r cutRecord
-	err = offlineOp(tx, 0).loadCut(i, &r)
-	return r.Gen, r.Size, r.Heads, err
+	err = OfflineOp(tx, 0).loadCut(i, &r)
+	return r.Gen, r.Size, r.Tops, err
 }
 
 // FinishFreezeForClone ends the pending freeze of a file. The caller must give the second head to a file.
-func FinishFreezeForClone(tx key.Tx, now int64, i *Inode, heads []ashlar.LayerID) error {
-	o := offlineOp(tx, now)
-	i, err := o.file(i.Attr.Inode)
+func FinishFreezeForClone(tx key.Tx, now int64, i *Inode, tops []ashlar.LayerID) error {
+	o := OfflineOp(tx, now)
+	i, err := o.File(i.Attr.Inode)
 	if err != nil {
 		return err
 	}
-	if err := o.stack(i, heads, 0); err != nil {
+	if err := o.stack(i, tops, 0); err != nil {
 		return err
 	}
-	o.thaw(i, heads)
-	o.put(i)
-	return o.settle()
+	o.switchToTop(i, tops)
+	o.Put(i)
+	return o.Finish()
 }
 
 // UnreadableLayout returns a layout whose reads fail, because its only placement group counts as given up.
@@ -72,15 +72,16 @@ type Content struct {
 	Size   uint64
 	// Modified is the time of the last change, or 0 if the bytes are the same as before.
 	Modified int64
-	// Heads are set if only some groups have frozen the layer. The leader completes the freeze.
-	Heads []ashlar.LayerID
+	// Tops are set if only some groups have frozen the layer. The leader completes the freeze.
+	Tops []ashlar.LayerID
 }
 
 // SetContent gives a file the data that the disks hold. It ends a pending truncation or freeze, and
 // deletes no data. The caller maintains the records of layers.
-func SetContent(tx key.Tx, now int64, ino ashlar.Inode, c *Content) error {
-	o := offlineOp(tx, now)
-	i, err := o.file(ino)
+func (e *Evaluator) SetContent(tx key.Tx, now int64, ino ashlar.Inode, c *Content) error {
+	o := OfflineOp(tx, now)
+	o.Buckets = e.Buckets
+	i, err := o.File(ino)
 	if err != nil {
 		return err
 	}
@@ -90,22 +91,22 @@ func SetContent(tx key.Tx, now int64, ino ashlar.Inode, c *Content) error {
 	if err := o.setContent(i, c); err != nil {
 		return err
 	}
-	return o.settle()
+	return o.Finish()
 }
 
-func (o *op) setContent(i *Inode, c *Content) error {
-	i.Object, i.Cutting = c.Object, len(c.Heads) > 0
+func (o *Op) setContent(i *Inode, c *Content) error {
+	i.Object, i.Cutting = c.Object, len(c.Tops) > 0
 	o.pools().useLayout(i)
 	if i.Cutting {
-		key.Store(o.tx, key.Cut(c.Object.Layer), &cutRecord{Inode: i.Attr.Inode, Gen: c.Object.Gen + 1, Size: c.Size, Heads: c.Heads})
+		key.Store(o.Tx, key.Cut(c.Object.Layer), &cutRecord{Inode: i.Attr.Inode, Gen: c.Object.Gen + 1, Size: c.Size, Tops: c.Tops})
 	}
 	if c.Modified != 0 {
-		o.stamp(i)
+		o.Stamp(i)
 		i.Attr.Mtime, i.Attr.Version = c.Modified, i.Attr.Version+versionSkip
 		o.dropCapability(i)
 	}
-	err := o.setSize(i, c.Size)
-	o.put(i)
+	err := o.SetSize(i, c.Size)
+	o.Put(i)
 	return err
 }
 
@@ -119,24 +120,25 @@ type Recovered struct {
 }
 
 // AddRecovered creates a file for data that has none. Only root can enter the directories above it.
-func AddRecovered(tx key.Tx, now int64, poolName string, r *Recovered) (ashlar.Inode, error) {
+func (e *Evaluator) AddRecovered(tx key.Tx, now int64, poolName string, r *Recovered) (ashlar.Inode, error) {
 	volumeName, path, _ := strings.Cut(r.Origin.Hint, ":/")
 	vol, err := recoveryVolume(tx, now, volumeName, r.Pool, poolName)
 	if err != nil {
 		return 0, err
 	}
-	o := offlineOp(tx, now)
-	dir, err := o.inode(vol.Root)
+	o := OfflineOp(tx, now)
+	o.Buckets = e.Buckets
+	dir, err := o.Inode(vol.Root)
 	if err != nil {
 		return 0, err
 	}
-	names := slices.DeleteFunc(strings.Split(path, "/"), func(name string) bool { return special(name) || o.checkName(name) != nil })
+	names := slices.DeleteFunc(strings.Split(path, "/"), func(name string) bool { return special(name) || o.CheckName(name) != nil })
 	if len(names) == 0 {
 		names = []string{"unnamed"}
 	}
 	last := len(names) - 1
 	for _, name := range slices.Concat(r.Dir, names[:last]) {
-		if dir, err = o.addUnique(dir, vol, name, ashlar.TypeDir, 0); err != nil {
+		if dir, err = o.AddUnique(dir, vol, name, ashlar.TypeDir, 0); err != nil {
 			return 0, err
 		}
 	}
@@ -146,24 +148,24 @@ func AddRecovered(tx key.Tx, now int64, poolName string, r *Recovered) (ashlar.I
 	if _, taken := tx.Get(key.Inode(owner)); !taken && owner != 0 && ashlar.LayerID(owner)+1 == r.Object.Layer {
 		o.given = owner
 	}
-	i, err := o.addUnique(dir, vol, names[last], ashlar.TypeFile, uint64(r.Object.Layer))
+	i, err := o.AddUnique(dir, vol, names[last], ashlar.TypeFile, uint64(r.Object.Layer))
 	if err != nil {
 		return 0, err
 	}
-	o.owners().transfer(i, r.Origin.UID, r.Origin.GID)
+	o.Chown(i, r.Origin.UID, r.Origin.GID)
 	i.Attr.Mode = r.Origin.Mode & 0o777
 	if err := o.setContent(i, &r.Content); err != nil {
 		return 0, err
 	}
-	return i.Attr.Inode, cmp.Or(o.snapshots().setHead(r.Object.Layer, i.Attr.Inode), o.settle())
+	return i.Attr.Inode, cmp.Or(o.setLayerOwner(r.Object.Layer, i.Attr.Inode), o.Finish())
 }
 
-// addUnique creates a file or directory. It reuses a directory of root. If the name is taken
+// AddUnique creates a file or directory. It reuses a directory of root. If the name is taken
 // otherwise, it appends a number above from.
-func (o *op) addUnique(dir *Inode, vol *Volume, base string, t ashlar.FileType, from uint64) (*Inode, error) {
+func (o *Op) AddUnique(dir *Inode, vol *Volume, base string, t ashlar.FileType, from uint64) (*Inode, error) {
 	name := base
 	for n := from + 1; ; n++ {
-		d, taken, err := o.find(dir, name)
+		d, taken, err := o.Find(dir, name)
 		if err != nil {
 			return nil, err
 		}
@@ -171,7 +173,7 @@ func (o *op) addUnique(dir *Inode, vol *Volume, base string, t ashlar.FileType, 
 			break
 		}
 		if t == ashlar.TypeDir && d.Type == t {
-			if i, err := o.child(&d); err != nil || i.Attr.UID == 0 {
+			if i, err := o.Child(d.Inode); err != nil || i.Attr.UID == 0 {
 				return i, err
 			}
 		}
@@ -186,20 +188,20 @@ func (o *op) addUnique(dir *Inode, vol *Volume, base string, t ashlar.FileType, 
 	if err != nil {
 		return nil, err
 	}
-	o.attach(i, dir.Attr.Inode, o.addName(dir, name, i), true)
-	o.put(i)
-	o.put(dir)
+	o.AddLink(dir, name, i, true)
+	o.Put(i)
+	o.Put(dir)
 	return i, nil
 }
 
 // recoveryVolume returns a volume that uses a pool, and creates it if necessary. It prefers the given name.
 // It avoids a volume whose rollback is unfinished, because the rollback would delete the new files.
 func recoveryVolume(tx key.Tx, now int64, name string, pool uint32, poolName string) (*Volume, error) {
-	o := offlineOp(tx, now)
+	o := OfflineOp(tx, now)
 	for n := 1; ; n++ {
-		if o.checkVolumeName(name) == nil { // the hidden volumes of images have no valid names
-			id, vol, ok, err := o.volumeNamed(name)
-			if err != nil || ok && slices.Contains(o.pools().all(id, vol), pool) && !o.snapshots().snapshotsOf(id).rollingBack {
+		if o.CheckVolumeName(name) == nil { // the hidden volumes of images have no valid names
+			id, vol, ok, err := o.VolumeNamed(name)
+			if err != nil || ok && slices.Contains(o.pools().all(id, vol), pool) && !o.Snapshots().RollingBack(id) {
 				return vol, err
 			}
 			if !ok {
@@ -213,39 +215,9 @@ func recoveryVolume(tx key.Tx, now int64, name string, pool uint32, poolName str
 	if _, err := o.createVolume(&wire.SetVolume{Name: name, Pool: poolName}); err != nil {
 		return nil, err
 	}
-	if err := o.settle(); err != nil {
+	if err := o.Finish(); err != nil {
 		return nil, err
 	}
-	_, vol, _, err := o.volumeNamed(name)
+	_, vol, _, err := o.VolumeNamed(name)
 	return vol, err
-}
-
-// AbortUpload aborts the first unfinished multipart upload, and reports whether there was one.
-func AbortUpload(tx key.Tx, now int64) (found bool, err error) {
-	var upload []byte
-	lo, hi := key.Range(key.VolumePartition, key.KindUpload)
-	tx.Scan(lo, hi, func(k, _ []byte) bool {
-		upload = slices.Clone(k)
-		return false
-	})
-	if upload == nil {
-		return false, nil
-	}
-	b := &bucketOp{op: offlineOp(tx, now)}
-	lo, hi = key.Range(0, key.KindBucket)
-	tx.Scan(lo, hi, func(k, v []byte) bool {
-		if err = key.Decode(v, &b.Bucket); err == nil && b.Root == ashlar.Inode(key.Tail64(upload, 0)) {
-			b.bucketName = string(key.Tail(k))
-		}
-		return err == nil && b.bucketName == ""
-	})
-	if err != nil || b.bucketName == "" {
-		return false, ashlar.E(b.name, ashlar.Corrupt, key.String(upload), err)
-	}
-	object, id := key.IndexedParts(upload)
-	if err := b.endUpload(object, ashlar.Inode(id), reapPartsMax); err != nil {
-		return false, err
-	}
-	key.Store(tx, key.Bucket(b.bucketName), &b.Bucket)
-	return true, b.settle()
 }

@@ -18,51 +18,51 @@ func BeginFreeze(tx key.Tx, i *Inode) ([]ashlar.LayerID, error) {
 			return nil, err
 		}
 	}
-	_, _, heads, err := PendingCut(tx, i)
-	return heads, err
+	_, _, tops, err := PendingCut(tx, i)
+	return tops, err
 }
 
-// ReserveHead makes a file with an unreadable layout the pending copy of a freeze.
-func ReserveHead(tx key.Tx, head ashlar.LayerID, ino ashlar.Inode) {
-	key.Store(tx, key.Layer(head), &Layer{Inode: ino})
+// ReserveTop makes a file with an unreadable layout the pending copy of a freeze.
+func ReserveTop(tx key.Tx, top ashlar.LayerID, ino ashlar.Inode) {
+	key.Store(tx, key.Layer(top), &Layer{Inode: ino})
 }
 
 // takePendingCopy ends the reservation of a freeze's second head, and returns the file without its
 // unreadable layer. It returns nil if there is no pending copy, or if the copy was deleted or rewritten.
 // The caller must give the file a layer.
-func (o *op) takePendingCopy(heads []ashlar.LayerID) (*Inode, error) {
-	if len(heads) == 0 {
+func (o *Op) takePendingCopy(tops []ashlar.LayerID) (*Inode, error) {
+	if len(tops) == 0 {
 		return nil, nil
 	}
-	l, reserved, err := o.layer(heads[1])
+	l, reserved, err := o.layer(tops[1])
 	if !reserved || err != nil || l.Parent != 0 {
 		return nil, err
 	}
-	o.tx.Delete(key.Layer(heads[1]))
-	i, err := loadInode(o.tx, l.Inode)
-	if i == nil || len(i.Object.Layout.AllGroups()) != 1 || !o.usesLostGroup(i) {
+	o.Tx.Delete(key.Layer(tops[1]))
+	i, err := LoadInode(o.Tx, l.Inode)
+	if i == nil || len(i.Object.Layout.AllGroups()) != 1 || !o.UsesLostGroup(i) {
 		return nil, err
 	}
 	if i.Cutting {
-		o.snapshots().discardDuringCut(i)
+		o.Snapshots().discardDuringCut(i)
 	} else {
 		o.discard(i)
 	}
 	i.Cutting = false
 	i.Attr.Version++
-	return i, o.damage
+	return i, o.Damage
 }
 
 // passToPendingCopy gives the layer and the freeze of a destroyed file to the pending copy. It reports
 // false if there is none.
-func (o *op) passToPendingCopy(i *Inode, r *cutRecord) (bool, error) {
-	heir, err := o.takePendingCopy(r.Heads)
+func (o *Op) passToPendingCopy(i *Inode, r *cutRecord) (bool, error) {
+	heir, err := o.takePendingCopy(r.Tops)
 	if heir == nil || err != nil {
 		return false, err
 	}
 	heir.Object, heir.Cutting, r.Inode, r.Size = i.Object, true, heir.Attr.Inode, heir.Attr.Size
-	key.Store(o.tx, key.Cut(i.Object.Layer), r)
+	key.Store(o.Tx, key.Cut(i.Object.Layer), r)
 	o.pools().useLayout(heir)
-	o.put(heir)
-	return true, o.snapshots().setHead(i.Object.Layer, heir.Attr.Inode)
+	o.Put(heir)
+	return true, o.setLayerOwner(i.Object.Layer, heir.Attr.Inode)
 }

@@ -174,8 +174,8 @@ type cutRecord struct {
 	// Op is the encoded operation that needs the cut, empty if it is not known:
 	// it has its result as soon as the cut is done, whoever leads then (I-3).
 	Op []byte
-	// Heads are the layers that will lie over this one if it is frozen.
-	Heads []ashlar.LayerID
+	// Tops are the layers that will lie over this one if it is frozen.
+	Tops []ashlar.LayerID
 	// KeepsVersion is as in NeedCut.
 	KeepsVersion bool
 }
@@ -190,7 +190,7 @@ func (r *cutRecord) Fields(c *wire.Codec) {
 	wire.U64(c, &r.Gen)
 	wire.U64(c, &r.Size)
 	wire.Blob(c, &r.Op, cutOpMax)
-	wire.U64s(c, &r.Heads, wire.HeadsMax)
+	wire.U64s(c, &r.Tops, wire.HeadsMax)
 	if v >= 4 {
 		wire.Bool(c, &r.KeepsVersion)
 	}

@@ -6,56 +6,63 @@ import (
 )
 
 // remove evaluates wire.Remove: unlink(2), or rmdir(2) with Dir.
-func (o *op) remove(m *wire.Remove) (wire.Message, error) {
-	o.name = "unlink"
+func (o *Op) remove(m *wire.Remove) (wire.Message, error) {
+	o.Name = "unlink"
 	if m.Dir {
-		o.name = "rmdir"
+		o.Name = "rmdir"
 	}
-	dir, err := o.directory(m.Parent)
+	dir, err := o.Directory(m.Parent)
 	if err != nil {
 		return nil, err
 	}
 	switch {
 	case special(m.Name) && !m.Dir:
-		return nil, o.fail(ashlar.IsDir, m.Name)
+		return nil, o.Fail(ashlar.IsDir, m.Name)
 	case m.Name == ".":
-		return nil, o.fail(ashlar.Invalid, m.Name)
+		return nil, o.Fail(ashlar.Invalid, m.Name)
 	case m.Name == "..":
-		return nil, o.fail(ashlar.NotEmpty, m.Name)
+		return nil, o.Fail(ashlar.NotEmpty, m.Name)
 	}
-	if err := o.checkName(m.Name); err != nil {
+	if err := o.CheckName(m.Name); err != nil {
 		return nil, err
 	}
-	d, ok, err := o.find(dir, m.Name)
+	d, ok, err := o.Find(dir, m.Name)
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
-		return nil, o.fail(ashlar.NotExist, m.Name)
+		return nil, o.Fail(ashlar.NotExist, m.Name)
 	}
-	i, err := o.child(&d)
+	i, err := o.Child(d.Inode)
 	if err != nil {
 		return nil, err
 	}
-	if err := o.mayDelete(dir, i); err != nil {
+	if err := o.CheckDelete(dir, i); err != nil {
 		return nil, err
 	}
 	switch {
 	case m.Dir && i.Attr.Type != ashlar.TypeDir:
-		return nil, o.fail(ashlar.NotDir, m.Name)
+		return nil, o.Fail(ashlar.NotDir, m.Name)
 	case !m.Dir && i.Attr.Type == ashlar.TypeDir:
-		return nil, o.fail(ashlar.IsDir, m.Name)
+		return nil, o.Fail(ashlar.IsDir, m.Name)
 	case m.Dir && i.Entries > 0:
-		return nil, o.fail(ashlar.NotEmpty, m.Name)
+		return nil, o.Fail(ashlar.NotEmpty, m.Name)
 	}
 	if err := o.checkRemovable(i); err != nil {
 		return nil, err
 	}
-	o.restrictHistory(i, nil)
+	o.hooks().RestrictHistory(o, i)
 	o.quota().noteQuota(i, false)
-	o.summaries().dropSummary(i)
-	o.trash().deleteName(dir, m.Name, d, i, m.Deleter)
-	o.put(dir)
-	o.say(o.name).sayName(m.Parent, m.Name).say("inode").sayInode(d.Inode)
+	o.Summaries().DropSummary(i)
+	o.Trash().DeleteName(dir, m.Name, d, i, m.Deleter)
+	o.Put(dir)
+	o.Log(o.Name).Name(m.Parent, m.Name).Text("inode").Inode(d.Inode)
 	return o.entry(i), nil
+}
+
+// RemoveDirectory removes an empty directory.
+func (o *Op) RemoveDirectory(parent *Inode, name string, dir *Inode) {
+	o.quota().noteQuota(dir, false)
+	o.Trash().DeleteName(parent, name, Dentry{Type: ashlar.TypeDir, Cookie: dir.Cookie}, dir, 0)
+	o.Put(parent)
 }

@@ -21,8 +21,8 @@ func (v *move) has(f uint32) bool { return v.Flags&f != 0 }
 func (v *move) across() bool      { return v.oldDir != v.newDir }
 
 // rename evaluates wire.Rename.
-func (o *op) rename(m *wire.Rename) (wire.Message, error) {
-	o.name = "rename"
+func (o *Op) rename(m *wire.Rename) (wire.Message, error) {
+	o.Name = "rename"
 	v := &move{Rename: m}
 	if err := o.renameDirs(v); err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 	if err := o.renameAllowed(v); err != nil {
 		return nil, err
 	}
-	if err := o.renameHolds(v); err != nil {
+	if err := o.renameProtections(v); err != nil {
 		return nil, err
 	}
 	if err := o.quota().renameProjects(v); err != nil {
@@ -48,96 +48,92 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 	if err := o.whiteout(v); err != nil {
 		return nil, err
 	}
-	if v.to != nil && !v.exchange() {
-		if err := o.buckets().keepReplaced(v.to); err != nil {
-			return nil, err
-		}
+	if err := o.hooks().BeforeRename(o, Move{From: v.from, To: v.to, OldDir: v.oldDir, NewDir: v.newDir, Exchange: v.exchange()}); err != nil {
+		return nil, err
 	}
-	o.renameHistory(v)
 	o.quota().noteQuota(v.from, true)
-	if o.summaries().dropSummary(v.from); v.to != nil {
+	if o.Summaries().DropSummary(v.from); v.to != nil {
 		o.quota().noteQuota(v.to, v.exchange())
-		o.summaries().dropSummary(v.to)
+		o.Summaries().DropSummary(v.to)
 	}
 	if v.exchange() {
 		o.exchange(v)
-		o.say("exchange")
+		o.Log("exchange")
 	} else {
 		o.moveName(v)
-		o.say("rename")
+		o.Log("rename")
 	}
-	o.stamp(v.from)
-	o.put(v.from)
-	o.put(v.oldDir)
+	o.Stamp(v.from)
+	o.Put(v.from)
+	o.Put(v.oldDir)
 	if v.across() {
-		o.put(v.newDir)
+		o.Put(v.newDir)
 	}
 	o.quota().resolveMovedQuotas()
-	o.sayName(m.OldParent, m.OldName).say("to").sayName(m.NewParent, m.NewName).
-		say("inode").sayInode(v.from.Attr.Inode)
+	o.line.Name(m.OldParent, m.OldName).Text("to").Name(m.NewParent, m.NewName).Text("inode").Inode(v.from.Attr.Inode)
 	return o.entry(v.from), nil
 }
 
 // renameDirs reads the two directories and refuses names that are none.
-func (o *op) renameDirs(v *move) (err error) {
+func (o *Op) renameDirs(v *move) (err error) {
 	switch v.Flags &^ wire.RenameAcrossQuotas {
 	case 0, wire.RenameNoReplace, wire.RenameExchange, wire.RenameWhiteout, wire.RenameWhiteout | wire.RenameNoReplace:
 	default:
-		return o.reject(ashlar.Invalid, "the rename request has an unsupported combination of flags")
+		return o.Reject(ashlar.Invalid, "the rename request has an unsupported combination of flags")
 	}
-	if v.oldDir, err = o.directory(v.OldParent); err != nil {
+	if v.oldDir, err = o.Directory(v.OldParent); err != nil {
 		return err
 	}
 	v.newDir = v.oldDir
 	if v.NewParent != v.OldParent {
-		if v.newDir, err = o.directory(v.NewParent); err != nil {
+		if v.newDir, err = o.Directory(v.NewParent); err != nil {
 			return err
 		}
 	}
 	switch {
 	case v.oldDir.Volume != v.newDir.Volume:
-		return o.fail(ashlar.CrossVolume, "")
+		return o.Fail(ashlar.CrossVolume, "")
 	case special(v.OldName):
-		return o.fail(ashlar.Busy, v.OldName)
+		return o.Fail(ashlar.Busy, v.OldName)
 	case special(v.NewName) && v.has(wire.RenameNoReplace):
-		return o.fail(ashlar.Exist, v.NewName)
+		return o.Fail(ashlar.Exist, v.NewName)
 	case special(v.NewName):
-		return o.fail(ashlar.Busy, v.NewName)
+		return o.Fail(ashlar.Busy, v.NewName)
 	}
-	if err := o.checkName(v.OldName); err != nil {
+	if err := o.CheckName(v.OldName); err != nil {
 		return err
 	}
-	return o.checkName(v.NewName)
+	return o.CheckName(v.NewName)
 }
 
 // renameNames looks both names up.
-func (o *op) renameNames(v *move) error {
+func (o *Op) renameNames(v *move) error {
 	var ok bool
 	var err error
-	if v.fromD, ok, err = o.find(v.oldDir, v.OldName); err != nil {
+	if v.fromD, ok, err = o.Find(v.oldDir, v.OldName); err != nil {
 		return err
 	} else if !ok {
-		return o.fail(ashlar.NotExist, v.OldName)
+		return o.Fail(ashlar.NotExist, v.OldName)
 	}
-	if v.from, err = o.child(&v.fromD); err != nil {
+	if v.from, err = o.Child(v.fromD.Inode); err != nil {
 		return err
 	}
-	if v.toD, ok, err = o.find(v.newDir, v.NewName); err != nil {
+	if v.toD, ok, err = o.Find(v.newDir, v.NewName); err != nil {
 		return err
 	}
 	switch {
 	case ok && v.has(wire.RenameNoReplace):
-		return o.fail(ashlar.Exist, v.NewName)
+		return o.Fail(ashlar.Exist, v.NewName)
 	case !ok && v.exchange():
-		return o.fail(ashlar.NotExist, v.NewName)
+		return o.Fail(ashlar.NotExist, v.NewName)
 	case ok:
-		v.to, err = o.child(&v.toD)
+		v.to, err = o.Child(v.toD.Inode)
 	}
 	return err
 }
 
 // renameLoop refuses to put a directory below itself (N-4).
-func (o *op) renameLoop(v *move) error {
+func (o *Op) renameLoop(v *move) error {
 	if !v.across() {
 		return nil
 	}
@@ -145,62 +141,62 @@ func (o *op) renameLoop(v *move) error {
 		if loop, err := o.isAncestor(v.from.Attr.Inode, v.newDir); err != nil {
 			return err
 		} else if loop {
-			return o.fail(ashlar.Loop, "")
+			return o.Fail(ashlar.Loop, "")
 		}
 	}
 	if v.to != nil && v.to.Attr.Type == ashlar.TypeDir {
 		if loop, err := o.isAncestor(v.to.Attr.Inode, v.oldDir); err != nil {
 			return err
 		} else if loop && v.exchange() {
-			return o.fail(ashlar.Loop, "")
+			return o.Fail(ashlar.Loop, "")
 		} else if loop {
-			return o.fail(ashlar.NotEmpty, v.NewName)
+			return o.Fail(ashlar.NotEmpty, v.NewName)
 		}
 	}
 	return nil
 }
 
 // renameAllowed checks permissions and types in the order of vfs_rename.
-func (o *op) renameAllowed(v *move) error {
-	if err := o.mayDelete(v.oldDir, v.from); err != nil {
+func (o *Op) renameAllowed(v *move) error {
+	if err := o.CheckDelete(v.oldDir, v.from); err != nil {
 		return err
 	}
 	fromDir := v.from.Attr.Type == ashlar.TypeDir
 	if v.to == nil {
-		if err := o.mayCreate(v.newDir); err != nil {
+		if err := o.CheckCreate(v.newDir); err != nil {
 			return err
 		}
 	} else {
-		if err := o.mayDelete(v.newDir, v.to); err != nil {
+		if err := o.CheckDelete(v.newDir, v.to); err != nil {
 			return err
 		}
 		toDir := v.to.Attr.Type == ashlar.TypeDir
 		switch {
 		case v.exchange():
 		case fromDir && !toDir:
-			return o.fail(ashlar.NotDir, v.NewName)
+			return o.Fail(ashlar.NotDir, v.NewName)
 		case !fromDir && toDir:
-			return o.fail(ashlar.IsDir, v.NewName)
+			return o.Fail(ashlar.IsDir, v.NewName)
 		}
 		if v.across() && toDir && v.exchange() { // its ".." changes
-			if err := o.may(v.to, mayWrite); err != nil {
+			if err := o.CheckAccess(v.to, MayWrite); err != nil {
 				return err
 			}
 		}
 	}
 	if v.across() && fromDir {
-		if err := o.may(v.from, mayWrite); err != nil {
+		if err := o.CheckAccess(v.from, MayWrite); err != nil {
 			return err
 		}
 	}
 	if v.to != nil && !v.exchange() && v.to.Entries > 0 {
-		return o.fail(ashlar.NotEmpty, v.NewName)
+		return o.Fail(ashlar.NotEmpty, v.NewName)
 	}
 	return nil
 }
 
-// renameHolds refuses a rename that would move or replace a locked object, or replace a bucket.
-func (o *op) renameHolds(v *move) error {
+// renameProtections refuses a rename that would move or replace a locked object, or replace a bucket.
+func (o *Op) renameProtections(v *move) error {
 	switch err := o.checkMovable(v.from); {
 	case err != nil || v.to == nil:
 		return err
@@ -211,11 +207,11 @@ func (o *op) renameHolds(v *move) error {
 }
 
 // whiteout makes what a whiteout leaves under the old name.
-func (o *op) whiteout(v *move) error {
+func (o *Op) whiteout(v *move) error {
 	if !v.has(wire.RenameWhiteout) {
 		return nil
 	}
-	vol, err := o.volumeOf(v.oldDir)
+	vol, err := o.Volume(v.oldDir.Volume)
 	if err != nil {
 		return err
 	}
@@ -226,15 +222,15 @@ func (o *op) whiteout(v *move) error {
 // moveName takes the source's name away and gives it the target's. A target
 // that exists keeps its cookie, and otherwise the source does in its directory, so
 // that a listing under way meets the name once.
-func (o *op) moveName(v *move) {
+func (o *Op) moveName(v *move) {
 	var cookie uint64
 	switch {
 	case v.to == nil && !v.across():
 		cookie = v.fromD.Cookie
 		o.unsetName(v.oldDir.Attr.Inode, v.OldName)
 		o.setName(v.newDir.Attr.Inode, v.NewName, v.fromD)
-		o.touch(v.oldDir)
-		o.touch(v.newDir)
+		o.Touch(v.oldDir)
+		o.Touch(v.newDir)
 	case v.to == nil:
 		o.dropName(v.oldDir, v.OldName, v.fromD)
 		cookie = o.addName(v.newDir, v.NewName, v.from)
@@ -242,20 +238,20 @@ func (o *op) moveName(v *move) {
 		o.dropName(v.oldDir, v.OldName, v.fromD)
 		cookie = v.toD.Cookie
 		o.setName(v.newDir.Attr.Inode, v.NewName, Dentry{v.from.Attr.Inode, v.from.Attr.Type, cookie})
-		o.touch(v.newDir)
-		o.trash().trashName(v.newDir, v.NewName, v.to, v.newDir.Attr.Mtime, removal{Replaced: true})
+		o.Touch(v.newDir)
+		o.Trash().trashName(v.newDir, v.NewName, v.to, v.newDir.Attr.Mtime, Removal{Replaced: true})
 		o.unlink(v.to, v.newDir.Attr.Inode, cookie)
 		// One directory came and one went, or none: newDir's Nlink stands.
 	}
 	o.relocate(v.from, v.oldDir.Attr.Inode, v.fromD.Cookie, v.newDir.Attr.Inode, cookie)
 	if v.white != nil {
-		o.attach(v.white, v.oldDir.Attr.Inode, o.addName(v.oldDir, v.OldName, v.white), true)
-		o.put(v.white)
+		o.AddLink(v.oldDir, v.OldName, v.white, true)
+		o.Put(v.white)
 	}
 }
 
 // exchange lets each name lead to what the other led to.
-func (o *op) exchange(v *move) {
+func (o *Op) exchange(v *move) {
 	old, dir := v.oldDir.Attr.Inode, v.newDir.Attr.Inode
 	o.setName(old, v.OldName, Dentry{v.to.Attr.Inode, v.to.Attr.Type, v.fromD.Cookie})
 	o.setName(dir, v.NewName, Dentry{v.from.Attr.Inode, v.from.Attr.Type, v.toD.Cookie})
@@ -269,10 +265,10 @@ func (o *op) exchange(v *move) {
 		v.oldDir.Attr.Nlink++
 		v.newDir.Attr.Nlink--
 	}
-	o.touch(v.oldDir)
+	o.Touch(v.oldDir)
 	if v.across() {
-		o.touch(v.newDir)
+		o.Touch(v.newDir)
 	}
-	o.stamp(v.to)
-	o.put(v.to)
+	o.Stamp(v.to)
+	o.Put(v.to)
 }

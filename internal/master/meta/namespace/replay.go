@@ -10,15 +10,15 @@ import (
 
 // replay evaluates wire.Replay. It applies the longest prefix of the changes whose preconditions
 // hold (I-7).
-func (o *op) replay(m *wire.Replay) (wire.Message, error) {
-	o.name = "replay"
+func (o *Op) replay(m *wire.Replay) (wire.Message, error) {
+	o.Name = "replay"
 	if len(m.Expect) != len(m.List) {
-		return nil, o.reject(ashlar.Invalid, "a metadata change that the client resent after its session expired has no preconditions (a bug or version mismatch in the sender)")
+		return nil, o.Reject(ashlar.Invalid, "a metadata change that the client resent after its session expired has no preconditions (a bug or version mismatch in the sender)")
 	}
 	stopped := false
 	return o.applyChanges(&m.Journal, func(k int) (e *wire.Entry, err error) {
 		if stopped {
-			return nil, o.reject(ashlar.Stale, "this metadata change was skipped, because an earlier change in the same batch was rejected")
+			return nil, o.Reject(ashlar.Stale, "this metadata change was skipped, because an earlier change in the same batch was rejected")
 		}
 		if err = o.checkExpected(&m.Expect[k], m.List[k].Body); err == nil {
 			e, err = o.journaled(&m.List[k])
@@ -29,23 +29,23 @@ func (o *op) replay(m *wire.Replay) (wire.Message, error) {
 }
 
 // checkExpected fails with ashlar.Stale unless the namespace is as the client saw it.
-func (o *op) checkExpected(x *wire.Expected, change wire.Message) error {
+func (o *Op) checkExpected(x *wire.Expected, change wire.Message) error {
 	for _, n := range x.Names {
 		var d Dentry
-		if _, err := key.Load(o.tx, key.Dentry(n.Parent, n.Name), &d); err != nil {
+		if _, err := key.Load(o.Tx, key.Dentry(n.Parent, n.Name), &d); err != nil {
 			return err
 		}
 		if d.Inode != n.Inode {
-			return o.fail(ashlar.Stale, n.Name)
+			return o.Fail(ashlar.Stale, n.Name)
 		}
 	}
 	for k := range x.Inodes {
-		i, err := o.inode(x.Inodes[k].Inode)
+		i, err := o.Inode(x.Inodes[k].Inode)
 		if err != nil {
 			return err
 		}
 		if !matches(&i.Attr, &x.Inodes[k]) || mayUndoRemoval(change, x, &i.Attr, &x.Inodes[k]) {
-			return o.reject(ashlar.Stale, "another client has modified the file or directory")
+			return o.Reject(ashlar.Stale, "another client has modified the file or directory")
 		}
 	}
 	return nil

@@ -33,17 +33,17 @@ func ReservedFor(tx key.Tx, id wire.KeyID, ino ashlar.Inode) (r Reserved, err er
 
 // mayNumber refuses a key the number of a new inode that it was not given, or has used for a file
 // whose layer lives on under a clone.
-func (o *op) mayNumber(ino ashlar.Inode) (err error) {
-	if o.by == nil {
+func (o *Op) mayNumber(ino ashlar.Inode) (err error) {
+	if o.By == nil {
 		return nil
 	}
 	if !o.reserved.Has(ino) {
-		if o.reserved, err = ReservedFor(o.tx, o.by.ID, ino); err != nil {
+		if o.reserved, err = ReservedFor(o.Tx, o.By.ID, ino); err != nil {
 			return err
 		}
 	}
-	if _, stacked := o.tx.Get(key.Layer(ashlar.LayerID(ino + 1))); stacked || !o.reserved.Has(ino) {
-		return o.reject(ashlar.Invalid, "the client chose an inode number that the masters had not reserved for its session")
+	if _, stacked := o.Tx.Get(key.Layer(ashlar.LayerID(ino + 1))); stacked || !o.reserved.Has(ino) {
+		return o.Reject(ashlar.Invalid, "the client chose an inode number that the masters had not reserved for its session")
 	}
 	return nil
 }

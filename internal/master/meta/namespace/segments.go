@@ -29,12 +29,12 @@ type Spreader interface {
 const relativesMax = 4 * StackMax
 
 // cover gives a layout that has a limit further segments, until it covers size bytes.
-func (o *op) cover(i *Inode, to destination, size uint64) error {
+func (o *Op) cover(i *Inode, to destination, size uint64) error {
 	l := i.Object.Layout
 	if l.Limit == 0 || size <= uint64(l.Limit)*uint64(l.ChunkSize) {
 		return nil
 	}
-	if err := o.env.Spreader.Extend(to.pool, &l, to.policy, size, uint64(i.Object.Layer)); err != nil {
+	if err := o.Env.Spreader.Extend(to.pool, &l, to.policy, size, uint64(i.Object.Layer)); err != nil {
 		return err
 	}
 	i.Object.Layout = l
@@ -42,24 +42,24 @@ func (o *op) cover(i *Inode, to destination, size uint64) error {
 }
 
 // outgrows reports whether a layout without a limit needs another segment for an object of the given size.
-func (o *op) outgrows(l *ashlar.Layout, to destination, size uint64) bool {
-	if o.env.Spreader == nil || l.Limit != 0 {
+func (o *Op) outgrows(l *ashlar.Layout, to destination, size uint64) bool {
+	if o.Env.Spreader == nil || l.Limit != 0 {
 		return false
 	}
-	end := o.env.Spreader.SegmentEnd(to.pool, l, size)
+	end := o.Env.Spreader.SegmentEnd(to.pool, l, size)
 	return end != 0 && size > uint64(end)*uint64(l.ChunkSize)
 }
 
 // spread gives a layout without a limit the segments for size bytes. The first used bytes stay where they
 // are. If no groups can be chosen, the last segment takes the new data.
-func (o *op) spread(i *Inode, to destination, used, size uint64) {
+func (o *Op) spread(i *Inode, to destination, used, size uint64) {
 	l := i.Object.Layout
 	if !o.outgrows(&l, to, size) {
 		return
 	}
-	l.Limit = max(o.env.Spreader.SegmentEnd(to.pool, &l, size), stripeSetEnd(&l, used))
+	l.Limit = max(o.Env.Spreader.SegmentEnd(to.pool, &l, size), stripeSetEnd(&l, used))
 	size = max(size, uint64(l.Limit)*uint64(l.ChunkSize)+1)
-	if err := o.env.Spreader.Extend(to.pool, &l, to.policy, size, uint64(i.Object.Layer)); err == nil {
+	if err := o.Env.Spreader.Extend(to.pool, &l, to.policy, size, uint64(i.Object.Layer)); err == nil {
 		l.Limit = 0
 		i.Object.Layout = l
 	}
@@ -73,8 +73,8 @@ func stripeSetEnd(l *ashlar.Layout, size uint64) uint32 {
 	return last.First + (chunks+width-1)/width*width
 }
 
-// extendUpload is extend for a file that an S3 gateway writes up to size bytes.
-func (o *op) extendUpload(i *Inode, chunk uint32, size uint64) error {
+// ExtendUpload is extend for a file that an S3 gateway writes up to size bytes.
+func (o *Op) ExtendUpload(i *Inode, chunk uint32, size uint64) error {
 	to, err := o.pools().destinationOf(i)
 	if err != nil {
 		return err
@@ -88,9 +88,9 @@ func (o *op) extendUpload(i *Inode, chunk uint32, size uint64) error {
 
 // enlarge adds the segments for a larger size that a client sets. For an image, it may fail with a NeedCut.
 // If the file has a cut, all groups must have made it.
-func (o *op) enlarge(i *Inode, size uint64) error {
+func (o *Op) enlarge(i *Inode, size uint64) error {
 	l := &i.Object.Layout
-	if o.env.Spreader == nil || o.predicted || len(l.Segments) < 2 {
+	if o.Env.Spreader == nil || o.predicted || len(l.Segments) < 2 {
 		return nil
 	}
 	to, err := o.pools().destinationOf(i)
@@ -125,14 +125,14 @@ func (o *op) enlarge(i *Inode, size uint64) error {
 	return nil
 }
 
-func isImageVolume(v *Volume) bool {
+func IsImageVolume(v *Volume) bool {
 	_, ok := ashlar.ImagePool(v.Name)
 	return ok
 }
 
 // relatives looks at an image and at the nearest images that share layers with it. It returns the longest
 // layout that continues the image's layout, and the largest size.
-func (o *op) relatives(i *Inode) (longest ashlar.Layout, size uint64, err error) {
+func (o *Op) relatives(i *Inode) (longest ashlar.Layout, size uint64, err error) {
 	longest, size = i.Object.Layout, i.Attr.Size
 	type visit struct{ layer, from ashlar.LayerID }
 	queue := []visit{{layer: i.Object.Layer}}
@@ -150,11 +150,11 @@ func (o *op) relatives(i *Inode) (longest ashlar.Layout, size uint64, err error)
 		if l.Inode == 0 || l.Inode == i.Attr.Inode {
 			continue
 		}
-		other, err := loadInode(o.tx, l.Inode) // o.file would hide an image in the trash
+		other, err := LoadInode(o.Tx, l.Inode) // o.file would hide an image in the trash
 		if err != nil {
 			return longest, 0, err
 		} else if other == nil {
-			return longest, 0, o.fail(ashlar.Stale, "")
+			return longest, 0, o.Fail(ashlar.Stale, "")
 		}
 		size = max(size, other.Attr.Size)
 		if continues(&other.Object.Layout, &longest, i.Attr.Size) {
@@ -172,12 +172,12 @@ func continues(a, b *ashlar.Layout, size uint64) bool {
 }
 
 // noteOutgrown tells the leader of a file without a limit that outgrows its last segment.
-func (o *op) noteOutgrown(i *Inode, size uint64) {
-	if o.env.Outgrown == nil || i.Object.Layout.Limit != 0 || size <= i.Attr.Size {
+func (o *Op) noteOutgrown(i *Inode, size uint64) {
+	if o.Env.Outgrown == nil || i.Object.Layout.Limit != 0 || size <= i.Attr.Size {
 		return
 	}
 	if to, err := o.pools().destinationOf(i); err == nil && !to.image && o.outgrows(&i.Object.Layout, to, size) {
-		o.env.Outgrown(i.Attr.Inode)
+		o.Env.Outgrown(i.Attr.Inode)
 	}
 }
 
@@ -197,15 +197,15 @@ func LimitCut(tx key.Tx, ino ashlar.Inode) (*NeedCut, error) {
 
 // keepsSize reports whether a cut only raises the generation, for a change of the layout.
 func (r *cutRecord) keepsSize(i *Inode) bool {
-	return len(r.Heads) == 0 && r.Size == i.Attr.Size && r.Size > 0
+	return len(r.Tops) == 0 && r.Size == i.Attr.Size && r.Size > 0
 }
 
 // endLimitCut completes a cut that has kept the size. It changes no attribute of the file.
-func (o *op) endLimitCut(i *Inode) error {
+func (o *Op) endLimitCut(i *Inode) error {
 	// The cut of an image ends here if its resize has failed.
-	if vol, err := o.volumeOf(i); err == nil && !isImageVolume(vol) {
+	if vol, err := o.Volume(i.Volume); err == nil && !IsImageVolume(vol) {
 		i.Object.Layout.Limit = stripeSetEnd(&i.Object.Layout, i.Attr.Size)
 	}
-	o.put(i)
-	return o.settle()
+	o.Put(i)
+	return o.Finish()
 }

@@ -16,16 +16,16 @@ func Shared(tx key.Tx, ino ashlar.Inode) bool {
 
 // SetDenied sets or clears ashlar.Denied of a file, if that is still there. Its times stay.
 func SetDenied(tx key.Tx, ino ashlar.Inode, denied bool) error {
-	o := &op{tx: tx, name: "deny"}
-	i, err := o.inode(ino)
+	o := &Op{Tx: tx, Name: "deny"}
+	i, err := o.Inode(ino)
 	if errors.Is(err, ashlar.Stale) || wire.InSnapshot(ino) {
 		return nil
-	} else if err != nil || isVolumeRoot(i) { // there the bit is wire.HidesSnapshots
+	} else if err != nil || IsVolumeRoot(i) { // there the bit is wire.HidesSnapshots
 		return err
 	}
 	if i.Attr.Flags &^= ashlar.Denied; denied {
 		i.Attr.Flags |= ashlar.Denied
 	}
-	o.put(i)
+	o.Put(i)
 	return nil
 }

@@ -9,65 +9,64 @@ import (
 // DefaultPool is the pool of a volume that names none.
 const DefaultPool = "default"
 
-// volumeOf reads the volume an inode is in; if it was deleted, the inode is
-// as good as gone.
-func (o *op) volumeOf(i *Inode) (*Volume, error) {
-	if o.known != nil {
-		return o.known.Volume(), nil
+// Volume reads the record of a volume. A deleted volume is ashlar.Stale.
+func (o *Op) Volume(id ashlar.VolumeID) (*Volume, error) {
+	if o.cache != nil {
+		return o.cache.Volume(), nil
 	}
 	v := new(Volume)
-	ok, err := key.Load(o.tx, key.Volume(i.Volume), v)
+	ok, err := key.Load(o.Tx, key.Volume(id), v)
 	if err == nil && !ok {
-		err = o.reject(ashlar.Stale, "the volume was deleted")
+		err = o.Reject(ashlar.Stale, "the volume was deleted")
 	}
 	return v, err
 }
 
-// checkSize refuses a size that is above the limit: of files, or of images in
+// CheckSize refuses a size that is above the limit: of files, or of images in
 // their volume.
-func (o *op) checkSize(i *Inode, size uint64) error {
+func (o *Op) CheckSize(i *Inode, size uint64) error {
 	if size <= ashlar.FileSizeMax {
 		return nil
 	}
-	v, err := o.volumeOf(i)
+	v, err := o.Volume(i.Volume)
 	if err != nil {
 		return err
 	}
-	if !isImageVolume(v) || size > ashlar.ImageSizeMax {
-		return o.fail(ashlar.TooBig, "")
+	if !IsImageVolume(v) || size > ashlar.ImageSizeMax {
+		return o.Fail(ashlar.TooBig, "")
 	}
 	return nil
 }
 
-// volumeNamed finds a volume by name.
-func (o *op) volumeNamed(name string) (id ashlar.VolumeID, v *Volume, ok bool, err error) {
-	n, ok, err := key.LoadNumber(o.tx, key.VolumeName(name))
+// VolumeNamed finds a volume by name.
+func (o *Op) VolumeNamed(name string) (id ashlar.VolumeID, v *Volume, ok bool, err error) {
+	n, ok, err := key.LoadNumber(o.Tx, key.VolumeName(name))
 	if err != nil || !ok {
 		return 0, nil, false, err
 	}
 	v, id = new(Volume), ashlar.VolumeID(n)
-	ok, err = key.Load(o.tx, key.Volume(id), v)
+	ok, err = key.Load(o.Tx, key.Volume(id), v)
 	if err == nil && !ok {
-		err = ashlar.E(o.name, ashlar.Corrupt, key.String(key.VolumeName(name)), nil)
+		err = ashlar.E(o.Name, ashlar.Corrupt, key.String(key.VolumeName(name)), nil)
 	}
 	return id, v, ok, err
 }
 
-// checkVolumeName: letters, digits, '.', '_' and '-', beginning with a letter
+// CheckVolumeName: letters, digits, '.', '_' and '-', beginning with a letter
 // or digit, so that CLUSTER:VOLUME and paths need no quoting.
-func (o *op) checkVolumeName(name string) error {
+func (o *Op) CheckVolumeName(name string) error {
 	if len(name) > ashlar.NameMax {
-		return o.reject(ashlar.NameTooLong, "the volume name is too long")
+		return o.Reject(ashlar.NameTooLong, "the volume name is too long")
 	}
 	for n := 0; n < len(name); n++ {
 		b := name[n]
 		alnum := b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9'
 		if !alnum && (n == 0 || b != '.' && b != '_' && b != '-') {
-			return o.reject(ashlar.Invalid, "a volume name must start with a letter or digit and contain only letters, digits, '.', '_' and '-'")
+			return o.Reject(ashlar.Invalid, "a volume name must start with a letter or digit and contain only letters, digits, '.', '_' and '-'")
 		}
 	}
 	if name == "" {
-		return o.reject(ashlar.Invalid, "the volume name is empty")
+		return o.Reject(ashlar.Invalid, "the volume name is empty")
 	}
 	return nil
 }
@@ -77,62 +76,62 @@ func (v *Volume) reply(id ashlar.VolumeID) *wire.VolumeReply {
 }
 
 // findVolume evaluates wire.FindVolume.
-func (o *op) findVolume(m *wire.FindVolume) (wire.Message, error) {
-	o.name = "find volume"
-	id, v, ok, err := o.volumeNamed(m.Name)
+func (o *Op) findVolume(m *wire.FindVolume) (wire.Message, error) {
+	o.Name = "find volume"
+	id, v, ok, err := o.VolumeNamed(m.Name)
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
-		return nil, o.fail(ashlar.NotExist, m.Name)
+		return nil, o.Fail(ashlar.NotExist, m.Name)
 	}
 	return v.reply(id), nil
 }
 
 // setVolume evaluates wire.SetVolume.
-func (o *op) setVolume(m *wire.SetVolume) (wire.Message, error) {
-	o.name = "set volume"
+func (o *Op) setVolume(m *wire.SetVolume) (wire.Message, error) {
+	o.Name = "set volume"
 	if m.Policy.ChunkSize != 0 {
 		if err := m.Policy.Validate(); err != nil {
-			return nil, ashlar.E(o.name, ashlar.Invalid, m.Name, err)
+			return nil, ashlar.E(o.Name, ashlar.Invalid, m.Name, err)
 		}
 	}
-	id, v, ok, err := o.volumeNamed(m.Name)
+	id, v, ok, err := o.VolumeNamed(m.Name)
 	switch {
 	case err != nil:
 		return nil, err
 	case m.Update && !ok:
-		return nil, o.fail(ashlar.NotExist, m.Name)
+		return nil, o.Fail(ashlar.NotExist, m.Name)
 	case m.Update:
 		return o.updateVolume(m, id, v)
 	case ok:
-		return nil, o.fail(ashlar.Exist, m.Name)
+		return nil, o.Fail(ashlar.Exist, m.Name)
 	}
 	return o.createVolume(m)
 }
 
-func (o *op) createVolume(m *wire.SetVolume) (wire.Message, error) {
-	v := &Volume{Name: m.Name, PoolName: m.Pool, Policy: m.Policy, Created: o.env.Now}
+func (o *Op) createVolume(m *wire.SetVolume) (wire.Message, error) {
+	v := &Volume{Name: m.Name, PoolName: m.Pool, Policy: m.Policy, Created: o.Env.Now}
 	if v.PoolName == "" {
 		v.PoolName = DefaultPool
 	}
 	if m.Name != ashlar.ImageVolume(v.PoolName) {
-		if err := o.checkVolumeName(m.Name); err != nil {
+		if err := o.CheckVolumeName(m.Name); err != nil {
 			return nil, err
 		}
 	}
 	if v.Policy.ChunkSize == 0 {
 		v.Policy = ashlar.DefaultPolicy
 	}
-	pool, ok, err := key.LoadNumber(o.tx, key.PoolName(v.PoolName))
+	pool, ok, err := key.LoadNumber(o.Tx, key.PoolName(v.PoolName))
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
-		return nil, o.fail(ashlar.NotExist, "pool "+v.PoolName)
+		return nil, o.Fail(ashlar.NotExist, "pool "+v.PoolName)
 	}
 	v.Pool = uint32(pool)
-	n, err := key.Next(o.tx, 0, key.CounterVolume)
+	n, err := key.Next(o.Tx, 0, key.CounterVolume)
 	if err != nil {
 		return nil, err
 	}
@@ -142,16 +141,16 @@ func (o *op) createVolume(m *wire.SetVolume) (wire.Message, error) {
 		return nil, err
 	}
 	v.Root = root
-	key.Store(o.tx, key.Volume(id), v)
-	key.StoreNumber(o.tx, key.VolumeName(m.Name), id)
-	key.StoreMark(o.tx, key.PoolVolume(v.Pool, id))
-	o.trash().trashOf(id).Retention = o.env.TrashRetention
-	o.say("create volume").say(m.Name).say("root").sayInode(root)
+	key.Store(o.Tx, key.Volume(id), v)
+	key.StoreNumber(o.Tx, key.VolumeName(m.Name), id)
+	key.StoreMark(o.Tx, key.PoolVolume(v.Pool, id))
+	o.Trash().Record(id).Retention = o.Env.TrashRetention
+	o.Log("create volume").Text(m.Name).Text("root").Inode(root)
 	return v.reply(id), nil
 }
 
-func (o *op) makeRoot(m *wire.SetVolume, id ashlar.VolumeID) (ashlar.Inode, error) {
-	n, err := key.Next(o.tx, key.VolumePartition, key.CounterID)
+func (o *Op) makeRoot(m *wire.SetVolume, id ashlar.VolumeID) (ashlar.Inode, error) {
+	n, err := key.Next(o.Tx, key.VolumePartition, key.CounterID)
 	if err != nil {
 		return 0, err
 	}
@@ -159,88 +158,60 @@ func (o *op) makeRoot(m *wire.SetVolume, id ashlar.VolumeID) (ashlar.Inode, erro
 	if mode == 0 {
 		mode = 0o755
 	}
-	ino, now := ashlar.InPartition[ashlar.Inode](key.VolumePartition, n), o.env.Now
+	ino, now := ashlar.InPartition[ashlar.Inode](key.VolumePartition, n), o.Env.Now
 	i := &Inode{Volume: id, Parent: ino, NextCookie: CookieFirst, Attr: ashlar.Attr{
 		Inode: ino, Gen: 1, Type: ashlar.TypeDir, Mode: mode, Nlink: 2, UID: m.UID, GID: m.GID, Size: ashlar.DirectorySize,
 		Atime: now, Mtime: now, Ctime: now, Btime: now, Version: 1, Flags: wire.CompactInodes | wire.HidesSnapshots,
 	}}
-	o.put(i)
-	o.in(i)
+	o.Put(i)
+	o.UseVolumeOf(i)
 	o.add(0, 1, 0)
 	return ino, nil
 }
 
-func (o *op) updateVolume(m *wire.SetVolume, id ashlar.VolumeID, v *Volume) (wire.Message, error) {
+func (o *Op) updateVolume(m *wire.SetVolume, id ashlar.VolumeID, v *Volume) (wire.Message, error) {
 	if m.Rename != "" && m.Rename != v.Name {
 		if _, ok := ashlar.ImagePool(v.Name); ok {
-			return nil, o.reject(ashlar.Invalid, "the volume that stores a pool's images cannot be renamed")
+			return nil, o.Reject(ashlar.Invalid, "the volume that stores a pool's images cannot be renamed")
 		}
-		if err := o.checkVolumeName(m.Rename); err != nil {
+		if err := o.CheckVolumeName(m.Rename); err != nil {
 			return nil, err
 		}
-		if _, ok := o.tx.Get(key.VolumeName(m.Rename)); ok {
-			return nil, o.fail(ashlar.Exist, m.Rename)
+		if _, ok := o.Tx.Get(key.VolumeName(m.Rename)); ok {
+			return nil, o.Fail(ashlar.Exist, m.Rename)
 		}
-		o.tx.Delete(key.VolumeName(v.Name))
-		key.StoreNumber(o.tx, key.VolumeName(m.Rename), id)
+		o.Tx.Delete(key.VolumeName(v.Name))
+		key.StoreNumber(o.Tx, key.VolumeName(m.Rename), id)
 		v.Name = m.Rename
 	}
 	if m.Policy.ChunkSize != 0 {
 		v.Policy = m.Policy
 	}
-	key.Store(o.tx, key.Volume(id), v)
-	o.say("update volume").say(m.Name)
+	key.Store(o.Tx, key.Volume(id), v)
+	o.Log("update volume").Text(m.Name)
 	return v.reply(id), nil
 }
 
-// deleteVolume evaluates wire.DeleteVolume. The volume goes to the trash if it has one.
-func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
-	o.name = "delete volume"
-	id, v, ok, err := o.volumeNamed(m.Name)
-	if err != nil {
-		return nil, err
-	}
-	if !ok {
-		return nil, o.fail(ashlar.NotExist, m.Name)
-	}
-	if err := o.buckets().checkNoBuckets(id, m.Name); err != nil {
-		return nil, err
-	}
-	root, err := o.inode(v.Root)
-	if err != nil {
-		return nil, err
-	}
-	// The volume of a pool's images has no place in the trash, so its deleted images would be erased.
-	if !m.Force && (!o.snapshots().isEmptyVolume(v, root) || isImageVolume(v) && o.trash().trashOf(id).Entries > 0) {
-		return nil, o.fail(ashlar.NotEmpty, m.Name)
-	}
-	o.env.Discarded.addVolume(id, v.Root)
+// UnregisterVolume deletes the record and the name of a volume. The caller moves the volume to the trash, or erases it.
+func (o *Op) UnregisterVolume(id ashlar.VolumeID, v *Volume, root *Inode) {
+	o.Env.Discarded.addVolume(id, v.Root)
 	o.quota().noteVolumeQuotas(root, v)
-	o.tx.Delete(key.Volume(id))
-	o.tx.Delete(key.VolumeName(v.Name))
-	o.say("delete volume").say(m.Name)
-	if o.trash().trashVolume(id, v, root) {
-		return &wire.Empty{}, nil
-	}
-	return &wire.Empty{}, o.eraseVolume(id, v, root)
+	o.Tx.Delete(key.Volume(id))
+	o.Tx.Delete(key.VolumeName(v.Name))
 }
 
-// eraseVolume permanently deletes a volume that has lost its record. It leaves the tree to ReapTree.
-func (o *op) eraseVolume(id ashlar.VolumeID, v *Volume, root *Inode) error {
-	if err := o.snapshots().retireAll(id); err != nil {
-		return err
-	}
+// EraseVolume permanently deletes an unregistered volume whose snapshots are being deleted. It leaves the tree to ReapTree.
+func (o *Op) EraseVolume(id ashlar.VolumeID, v *Volume, root *Inode) {
 	o.pools().detachAll(id, v)
-	o.tx.Delete(key.SnapdirVisible(id))
-	o.tx.Delete(key.VolumeWatch(id))
+	o.Tx.Delete(key.SnapdirVisible(id))
+	o.Tx.Delete(key.VolumeWatch(id))
 	root.Attr.Nlink = 0
 	if root.Entries > 0 {
-		o.put(root)
-		key.StoreMark(o.tx, key.Reaping(v.Root))
+		o.Put(root)
+		key.StoreMark(o.Tx, key.Reaping(v.Root))
 	} else {
-		o.destroy(root)
+		o.Destroy(root)
 	}
-	return nil
 }
 
 // VolumeInfo is a volume and what it holds.

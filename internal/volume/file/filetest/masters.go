@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/snapshot"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
@@ -214,7 +215,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 		o.Seq, o.Lowest = c.seq, c.seq
 	}
 	r, err := c.evaluatePastLapsed(env, o)
-	if need, ok := errors.AsType[*namespace.NeedSnapshot](err); ok {
+	if need, ok := errors.AsType[*snapshot.NeedSnapshot](err); ok {
 		r, err = c.snapshot(need, env, o)
 	}
 	for n := meta.AsNeedCut(err); n != nil; n = meta.AsNeedCut(err) {
@@ -261,7 +262,7 @@ func (c *Cluster) evaluatePastLapsed(env *meta.Env, o *wire.Operation) (wire.Mes
 }
 
 // snapshot takes a volume snapshot, once no client has an exclusive lease. c.mu must be held.
-func (c *Cluster) snapshot(need *namespace.NeedSnapshot, env *meta.Env, o *wire.Operation) (wire.Message, error) {
+func (c *Cluster) snapshot(need *snapshot.NeedSnapshot, env *meta.Env, o *wire.Operation) (wire.Message, error) {
 	writers := lease.Selection{Volume: need.Volume, Keep: wire.LeaseShared}
 	if inos, _ := c.leases.Select(writers, func(ashlar.Inode) ashlar.VolumeID { return need.Volume }); len(inos) > 0 {
 		sweep := c.leases.Sweep(inos, writers.Keep)
@@ -275,10 +276,10 @@ func (c *Cluster) snapshot(need *namespace.NeedSnapshot, env *meta.Env, o *wire.
 	}
 	c.seq++ // other operations may have run meanwhile
 	o.Seq, o.Lowest, env.Now = c.seq, c.seq, c.tick()
-	if err := namespace.PrepareSnapshot(&c.tx, env.Now, need); err != nil {
+	if err := snapshot.Prepare(&c.tx, env.Now, need); err != nil {
 		return nil, err
 	}
-	s, err := namespace.BeginSnapshot(&c.tx, env.Now, need)
+	s, err := snapshot.Begin(&c.tx, env.Now, need)
 	if err != nil {
 		return nil, err
 	}

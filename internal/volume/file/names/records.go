@@ -58,7 +58,7 @@ func (r *records) init(l *leases, v *wire.VolumeReply) {
 // later is a Placer that leaves it to the leader where the data of a new file is.
 type later struct{}
 
-func (later) Choose(uint32, int, uint64) ([]ashlar.PGID, error) { return nil, namespace.ErrUnknown }
+func (later) Choose(uint32, int, uint64) ([]ashlar.PGID, error) { return nil, namespace.ErrNotCached }
 
 // begin forgets the evaluation before.
 func (r *records) begin() {
@@ -77,7 +77,7 @@ func (r *records) LoadInode(ino ashlar.Inode, i *namespace.Inode) error {
 	}
 	x := r.leases.steady(ino)
 	if x == nil || x.attr.Nlink == 0 {
-		return namespace.ErrUnknown
+		return namespace.ErrNotCached
 	}
 	r.seen = append(r.seen, x)
 	r.latest = max(r.latest, x.attr.Ctime)
@@ -121,18 +121,18 @@ func (r *records) LoadName(dir ashlar.Inode, name string) (d namespace.Dentry, o
 	r.looked = append(r.looked, p)
 	x := r.leases.steady(dir)
 	if x == nil || r.leases.changing[p] > 0 {
-		return d, false, namespace.ErrUnknown
+		return d, false, namespace.ErrNotCached
 	}
 	n, ok := x.names[name]
 	if !ok && !x.full {
-		return d, false, namespace.ErrUnknown
+		return d, false, namespace.ErrNotCached
 	}
 	if n.ino == 0 {
 		return d, false, nil
 	}
 	y := r.leases.steady(n.ino)
 	if y == nil {
-		return d, false, namespace.ErrUnknown
+		return d, false, namespace.ErrNotCached
 	}
 	y.home = dir
 	return namespace.Dentry{Inode: n.ino, Type: y.attr.Type}, true, nil
@@ -145,7 +145,7 @@ func (r *records) StoreName(dir ashlar.Inode, name string, ino ashlar.Inode) {
 func (r *records) LoadXattr(ino ashlar.Inode, name string) (value []byte, ok bool, err error) {
 	x := r.leases.m[ino]
 	if x == nil || !x.knowsXattrs() {
-		return nil, false, namespace.ErrUnknown
+		return nil, false, namespace.ErrNotCached
 	}
 	value, ok = x.xattrs[name]
 	return value, ok, nil
