@@ -55,7 +55,7 @@ func encodePositions(cluster ashlar.ClusterID, p wire.LeaderPositions) []byte {
 	b, summed := header.Header{Magic: PositionMagic, Version: positionVersion, Cluster: cluster}.Encode(), wire.Encoder(nil)
 	for _, at := range []wire.Position{p.Current, p.Required} {
 		start := len(summed.Bytes())
-		wire.CodePosition(summed, &at)
+		at.Fields(summed)
 		b = binary.LittleEndian.AppendUint32(append(b, summed.Bytes()[start:]...), checksum.Of(summed.Bytes()))
 	}
 	return b
@@ -65,7 +65,7 @@ func encodePositions(cluster ashlar.ClusterID, p wire.LeaderPositions) []byte {
 // written the file last, the current position is required.
 func requiredPosition(b []byte, cluster ashlar.ClusterID, current wire.Position) wire.Position {
 	p := wire.LeaderPositions{Current: current}
-	if wire.CodePosition(wire.Decoder(b[positionSize:]), &p.Required); !slices.Equal(b, encodePositions(cluster, p)) {
+	if p.Required.Fields(wire.Decoder(b[positionSize:])); !slices.Equal(b, encodePositions(cluster, p)) {
 		return current
 	}
 	return p.Required
@@ -82,7 +82,7 @@ func ReadPositionFile(b []byte, name string) (ashlar.ClusterID, wire.Position, e
 	if len(b) < positionSize || checksum.Of(b[header.Size:end]) != binary.LittleEndian.Uint32(b[end:]) {
 		return h.Cluster, p, ashlar.E("read", ashlar.Corrupt, name, errors.New("checksum mismatch"))
 	}
-	wire.CodePosition(wire.Decoder(b[header.Size:end]), &p)
+	p.Fields(wire.Decoder(b[header.Size:end]))
 	return h.Cluster, p, nil
 }
 

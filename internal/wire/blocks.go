@@ -3,27 +3,6 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 // The messages of repair, since 0.12.0. See docs/internals/protocol/repair.md.
-const (
-	kindReadBlocks      Kind = 1100
-	kindBlocks          Kind = 1101
-	kindStoreBlocks     Kind = 1102
-	kindFindMovedBlocks Kind = 1103
-	kindOfferReplica    Kind = 1104
-	kindFindLayerFile   Kind = 1105
-	kindLayerFile       Kind = 1106
-	kindReadStack       Kind = 1110
-)
-
-var (
-	_ = register[ReadBlocks]()
-	_ = register[Blocks]()
-	_ = register[StoreBlocks]()
-	_ = register[FindMovedBlocks]()
-	_ = register[OfferReplica]()
-	_ = register[FindLayerFile]()
-	_ = register[LayerFile]()
-	_ = register[ReadStack]()
-)
 
 // AwaitedMax is the most disks that the unresolved blocks of a chunk wait for.
 const AwaitedMax = 256
@@ -89,7 +68,7 @@ type Block struct {
 	// Keep is the length to which a damaged block was truncated after it got its fingerprint, or 0.
 	Keep uint16
 	// Data has the stored bytes, also of a damaged block. It is empty if there are none.
-	Data []byte
+	Data []byte `wire:"ashlar.BlockSize"`
 }
 
 // Is reports whether the block has any of the flags.
@@ -101,18 +80,10 @@ func (b *Block) ReadFailed() bool {
 	return len(b.Data) == 0 && b.Is(BlockReadError|BlockKnown|BlockBadRecord)
 }
 
-func codeBlock(c *Codec, b *Block) {
-	U8(c, &b.State)
-	U16(c, &b.Flags)
-	U32(c, &b.Sum)
-	U16(c, &b.Hash)
-	U64(c, &b.Since)
-	U16(c, &b.Keep)
-	Blob(c, &b.Data, ashlar.BlockSize)
-}
-
 // ReadBlocks asks a replica for whole blocks of a chunk, whatever their condition. Epoch is 0 for a
 // replica that has been replaced. Answer: Blocks.
+//
+//wire:message 1100
 type ReadBlocks struct {
 	Disk     ashlar.DiskID
 	Group    ashlar.PGID
@@ -124,49 +95,24 @@ type ReadBlocks struct {
 	ChunkSize uint32
 }
 
-// Kind implements Message.
-func (*ReadBlocks) Kind() Kind { return kindReadBlocks }
-
-// Fields implements Message.
-func (m *ReadBlocks) Fields(c *Codec) {
-	U32(c, &m.Disk)
-	U32(c, &m.Group)
-	U64(c, &m.Epoch)
-	CodeChunkKey(c, &m.Chunk)
-	U32(c, &m.Off)
-	U32(c, &m.Len)
-	U32(c, &m.ChunkSize)
-}
-
 // Blocks is a range of a chunk on one replica.
+//
+//wire:message 1101
 type Blocks struct {
 	ChunkSize uint32 // 0 if the chunk does not exist, or its header is damaged
 	Origin
 	LastInSync ashlar.Epoch // of the replica
 	Off, End   uint32       // as in Copy
-	List       []Block
+	List       []Block      `wire:"SumsMax"`
 	// Awaited are the absent disks that may have the chunk's unresolved blocks.
-	Awaited []ashlar.DiskID
+	Awaited []ashlar.DiskID `wire:"AwaitedMax"`
 	// Gen is the layer's generation on the replica, or 0 if it is unknown.
 	Gen ashlar.Generation
 }
 
-// Kind implements Message.
-func (*Blocks) Kind() Kind { return kindBlocks }
-
-// Fields implements Message.
-func (m *Blocks) Fields(c *Codec) {
-	U32(c, &m.ChunkSize)
-	m.Origin.fields(c)
-	U64(c, &m.LastInSync)
-	U32(c, &m.Off)
-	U32(c, &m.End)
-	List(c, &m.List, SumsMax, codeBlock)
-	U32s(c, &m.Awaited, AwaitedMax)
-	U64(c, &m.Gen)
-}
-
 // StoreBlocks is a Copy that also carries what is known of unresolved blocks. Answer: Empty.
+//
+//wire:message 1102
 type StoreBlocks struct {
 	Attempt
 	Chunk ChunkKey
@@ -176,94 +122,49 @@ type StoreBlocks struct {
 	Blocks Blocks
 }
 
-// Kind implements Message.
-func (*StoreBlocks) Kind() Kind { return kindStoreBlocks }
-
-// Fields implements Message.
-func (m *StoreBlocks) Fields(c *Codec) {
-	m.Attempt.fields(c)
-	CodeChunkKey(c, &m.Chunk)
-	U32(c, &m.Done)
-	Bool(c, &m.Moved)
-	m.Blocks.Fields(c)
-}
-
 // FindMovedBlocks asks a replica for other layers in which a block of a range has the given CRC-32C.
 // The replica searches the chunk's stack and Layers. Since 0.14.0, an empty Sums matches every layer that
 // has the chunk. Answer: ChunkKeysReply.
+//
+//wire:message 1103
 type FindMovedBlocks struct {
 	ReadBlocks
-	Sums   []uint32 // one for each block
-	Layers []ashlar.LayerID
-}
-
-// Kind implements Message.
-func (*FindMovedBlocks) Kind() Kind { return kindFindMovedBlocks }
-
-// Fields implements Message.
-func (m *FindMovedBlocks) Fields(c *Codec) {
-	m.ReadBlocks.Fields(c)
-	U32s(c, &m.Sums, SumsMax)
-	U64s(c, &m.Layers, GensMax)
+	Sums   []uint32         `wire:"SumsMax"` // one for each block
+	Layers []ashlar.LayerID `wire:"GensMax"`
 }
 
 // ReadStack asks a replica for the stack record of a chunk's layer, since 0.13.0. Answer: LayerPage, with
 // at most one record in Stacks.
+//
+//wire:message 1110
 type ReadStack struct{ ReadBlocks }
-
-// Kind implements Message.
-func (*ReadStack) Kind() Kind { return kindReadStack }
 
 // OfferReplica offers a replaced replica to the group's primary as a source of repairs. Answer: Empty
 // if the replica may be deleted.
+//
+//wire:message 1104
 type OfferReplica struct {
 	Disk  ashlar.DiskID
 	Group ashlar.PGID
-	Addr  string // of the sender
-}
-
-// Kind implements Message.
-func (*OfferReplica) Kind() Kind { return kindOfferReplica }
-
-// Fields implements Message.
-func (m *OfferReplica) Fields(c *Codec) {
-	U32(c, &m.Disk)
-	U32(c, &m.Group)
-	Text(c, &m.Addr, textMax)
+	Addr  string `wire:"textMax"` // of the sender
 }
 
 // FindLayerFile asks the leader for the header of a chunk that no replica can read. Answer: LayerFile.
+//
+//wire:message 1105
 type FindLayerFile struct {
 	Layer  ashlar.LayerID
 	Chunk  uint32
-	Cursor []byte // from the last answer
+	Cursor []byte `wire:"layerCursorMax"` // from the last answer
 }
 
 const layerCursorMax = 4096
 
-// Kind implements Message.
-func (*FindLayerFile) Kind() Kind { return kindFindLayerFile }
-
-// Fields implements Message.
-func (m *FindLayerFile) Fields(c *Codec) {
-	U64(c, &m.Layer)
-	U32(c, &m.Chunk)
-	Blob(c, &m.Cursor, layerCursorMax)
-}
-
 // LayerFile describes a file that uses a layer.
+//
+//wire:message 1106
 type LayerFile struct {
 	ChunkSize uint32 // 0 if none was found
 	Origin
-	Cursor []byte // empty if the search has ended
-}
-
-// Kind implements Message.
-func (*LayerFile) Kind() Kind { return kindLayerFile }
-
-// Fields implements Message.
-func (m *LayerFile) Fields(c *Codec) {
-	U32(c, &m.ChunkSize)
-	m.Origin.fields(c)
-	Blob(c, &m.Cursor, layerCursorMax)
+	Cursor []byte `wire:"layerCursorMax"` // empty if the search has ended
 }

@@ -8,11 +8,8 @@ import (
 // Public access to buckets, and the clients of S3 gateways.
 
 const (
-	kindS3Client     Kind = 1390 // not a message, see codeS3Client
-	kindSetObjectACL Kind = 1391
+	kindS3Client Kind = 1390 // not a message, see codeS3Client
 )
-
-var _ = registerChange[SetObjectACL]()
 
 // publicRead is the entry of ObjectInfo.Headers that marks a public object.
 var publicRead = Pair{"x-amz-acl", "public-read"}
@@ -36,22 +33,13 @@ func (i *ObjectInfo) SetPublic(public bool) {
 }
 
 // SetObjectACL changes the ACL of a version. The reply is like that of SetObject.
+//
+//wire:message 1391 change
 type SetObjectACL struct {
 	BucketRef
-	Key     string
+	Key     string `wire:"KeyMax"`
 	Version VersionID
 	Public  bool
-}
-
-// Kind implements Message.
-func (*SetObjectACL) Kind() Kind { return kindSetObjectACL }
-
-// Fields implements Message.
-func (m *SetObjectACL) Fields(c *Codec) {
-	m.BucketRef.fields(c)
-	Text(c, &m.Key, KeyMax)
-	U64(c, &m.Version)
-	Bool(c, &m.Public)
 }
 
 // ProxiesDocument is the document that holds [TrustedProxies] as JSON.

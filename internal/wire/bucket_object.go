@@ -4,32 +4,6 @@ import "github.com/ashlarfs/ashlar"
 
 // Messages about the objects in a bucket.
 
-const (
-	kindBucketObject Kind = 430
-	kindStageFiles   Kind = 431
-	kindStagedFiles  Kind = 432
-	kindPutObject    Kind = 433
-	kindGetObject    Kind = 434
-	kindDeleteObject Kind = 435
-	kindSetObject    Kind = 436
-	kindListObjects  Kind = 437
-	kindObjectPage   Kind = 438
-	kindExpireObject Kind = 1030
-)
-
-var (
-	_ = register[BucketObject]()
-	_ = registerChange[StageFiles]()
-	_ = register[StagedFiles]()
-	_ = registerChange[PutObject]()
-	_ = register[GetObject]()
-	_ = registerChange[DeleteObject]()
-	_ = registerChange[ExpireObject]()
-	_ = registerChange[SetObject]()
-	_ = register[ListObjects]()
-	_ = register[ObjectPage]()
-)
-
 // Limits of objects.
 const (
 	StageMax      = 64   // files in one StageFiles
@@ -86,8 +60,8 @@ type ObjectInfo struct {
 	Tags     []Pair
 }
 
-// CodeObjectInfo codes the metadata of an object.
-func CodeObjectInfo(c *Codec, i *ObjectInfo) {
+// Fields codes the metadata of an object.
+func (i *ObjectInfo) Fields(c *Codec) {
 	Text(c, &i.ETag, tokenMax)
 	Text(c, &i.Checksum.Algorithm, tokenMax)
 	Text(c, &i.Checksum.Type, tokenMax)
@@ -127,30 +101,19 @@ type ObjectLock struct {
 	LegalHold LegalHold
 }
 
-// CodeObjectLock codes the lock of a version.
-func CodeObjectLock(c *Codec, l *ObjectLock) {
-	U8(c, &l.Mode)
-	I64(c, &l.Until)
-	U8(c, &l.LegalHold)
-}
-
 // Condition is the precondition of a change. A change whose precondition is false fails with
 // Conflict. If ETag or Modified is set and there is no such object, it fails with NotExist.
 type Condition struct {
 	Absent   bool   // the key has no current object
-	ETag     string // unless empty, the object has this ETag; "*" matches any
+	ETag     string `wire:"tokenMax"` // unless empty, the object has this ETag; "*" matches any
 	Modified int64  // unless 0, the object has this modification time
 }
 
-func (w *Condition) fields(c *Codec) {
-	Bool(c, &w.Absent)
-	Text(c, &w.ETag, tokenMax)
-	I64(c, &w.Modified)
-}
-
 // BucketObject is one version of a key, a delete marker, or an unfinished upload.
+//
+//wire:message 430
 type BucketObject struct {
-	Key     string
+	Key     string    `wire:"KeyMax"`
 	Version VersionID // of an upload, its ID
 	// Versioned reports that the bucket has or had versioning, so that clients are shown Version.
 	Versioned bool
@@ -171,19 +134,7 @@ type BucketObject struct {
 	Inode     ashlar.Inode
 	Content   uint64 // the content version of the inode
 	Data      Object
-	PartTable []byte
-}
-
-// Kind implements Message.
-func (*BucketObject) Kind() Kind { return kindBucketObject }
-
-// Fields implements Message.
-func (m *BucketObject) Fields(c *Codec) {
-	m.summary(c)
-	U64(c, &m.Inode)
-	U64(c, &m.Content)
-	CodeObject(c, &m.Data)
-	Blob(c, &m.PartTable, PartTableMax)
+	PartTable []byte `wire:"PartTableMax"`
 }
 
 func (m *BucketObject) summary(c *Codec) {
@@ -196,12 +147,14 @@ func (m *BucketObject) summary(c *Codec) {
 	I64(c, &m.Modified)
 	I64(c, &m.Arrived)
 	I64(c, &m.Superseded)
-	CodeObjectInfo(c, &m.Info)
-	CodeObjectLock(c, &m.Lock)
+	m.Info.Fields(c)
+	m.Lock.Fields(c)
 }
 
 // StageFiles creates files without names, which the session has open until it passes them to
 // PutObject or CommitPart, or releases them. The reply is StagedFiles.
+//
+//wire:message 431 change
 type StageFiles struct {
 	BucketRef
 	// Count is the most files to create. A quota may allow fewer.
@@ -217,20 +170,6 @@ type StageFiles struct {
 	OfUpload bool
 }
 
-// Kind implements Message.
-func (*StageFiles) Kind() Kind { return kindStageFiles }
-
-// Fields implements Message.
-func (m *StageFiles) Fields(c *Codec) {
-	m.BucketRef.fields(c)
-	U32(c, &m.Count)
-	U64(c, &m.Size)
-	Bool(c, &m.Wide)
-	U64(c, &m.Source)
-	U64(c, &m.Content)
-	Bool(c, &m.OfUpload)
-}
-
 // StagedFile is a file without a name.
 type StagedFile struct {
 	Inode ashlar.Inode
@@ -238,24 +177,12 @@ type StagedFile struct {
 }
 
 // StagedFiles is the reply to StageFiles. Hint, UID and GID are for the headers of chunks.
+//
+//wire:message 432
 type StagedFiles struct {
-	Files    []StagedFile
-	Hint     string // "volume:/path" of the bucket
+	Files    []StagedFile `wire:"StageMax"`
+	Hint     string       `wire:"HintMax"` // "volume:/path" of the bucket
 	UID, GID uint32
-}
-
-// Kind implements Message.
-func (*StagedFiles) Kind() Kind { return kindStagedFiles }
-
-// Fields implements Message.
-func (m *StagedFiles) Fields(c *Codec) {
-	List(c, &m.Files, StageMax, func(c *Codec, f *StagedFile) {
-		U64(c, &f.Inode)
-		CodeObject(c, &f.Data)
-	})
-	Text(c, &m.Hint, HintMax)
-	U32(c, &m.UID)
-	U32(c, &m.GID)
 }
 
 // PutObject makes a staged file the current object of a key, in one commit. The data must be on
@@ -263,62 +190,40 @@ func (m *StagedFiles) Fields(c *Codec) {
 //
 // If Info.Upload is set, the same commit ends that upload. The operation fails with Busy if the
 // upload has changed since Revision.
+//
+//wire:message 433 change
 type PutObject struct {
 	BucketRef
-	Key       string
+	Key       string       `wire:"KeyMax"`
 	Inode     ashlar.Inode // 0 for an empty object
 	Size      uint64
 	Info      ObjectInfo
-	PartTable []byte // not interpreted by the masters
+	PartTable []byte `wire:"PartTableMax"` // not interpreted by the masters
 	Lock      ObjectLock
 	If        Condition
 	Revision  uint64
 	Source    ashlar.Inode // the file that was copied, or 0. The object gets no further readers
 }
 
-// Kind implements Message.
-func (*PutObject) Kind() Kind { return kindPutObject }
-
-// Fields implements Message.
-func (m *PutObject) Fields(c *Codec) {
-	m.BucketRef.fields(c)
-	Text(c, &m.Key, KeyMax)
-	U64(c, &m.Inode)
-	U64(c, &m.Size)
-	CodeObjectInfo(c, &m.Info)
-	Blob(c, &m.PartTable, PartTableMax)
-	CodeObjectLock(c, &m.Lock)
-	m.If.fields(c)
-	U64(c, &m.Revision)
-	U64(c, &m.Source)
-}
-
 // GetObject looks up a version of a key. The reply is a BucketObject, which may be a delete marker.
+//
+//wire:message 434
 type GetObject struct {
 	BucketRef
-	Key       string
+	Key       string `wire:"KeyMax"`
 	Version   VersionID
 	PartTable bool
-}
-
-// Kind implements Message.
-func (*GetObject) Kind() Kind { return kindGetObject }
-
-// Fields implements Message.
-func (m *GetObject) Fields(c *Codec) {
-	m.BucketRef.fields(c)
-	Text(c, &m.Key, KeyMax)
-	U64(c, &m.Version)
-	Bool(c, &m.PartTable)
 }
 
 // DeleteObject deletes a version permanently. With LatestVersion it deletes the current object,
 // or adds a delete marker if the bucket is versioned. Deleting a missing key or version succeeds.
 // A locked version is refused with NotOwner. The reply is a BucketObject with Version and Marker
 // of the version that was deleted or added.
+//
+//wire:message 435 change
 type DeleteObject struct {
 	BucketRef
-	Key     string
+	Key     string `wire:"KeyMax"`
 	Version VersionID
 	If      Condition
 	Bypass  bool // ignore governance retention
@@ -328,22 +233,10 @@ type DeleteObject struct {
 	Noncurrent bool
 }
 
-// Kind implements Message.
-func (*DeleteObject) Kind() Kind { return kindDeleteObject }
-
-// Fields implements Message.
-func (m *DeleteObject) Fields(c *Codec) {
-	m.BucketRef.fields(c)
-	Text(c, &m.Key, KeyMax)
-	U64(c, &m.Version)
-	m.If.fields(c)
-	Bool(c, &m.Bypass)
-	Bool(c, &m.OnlyVersion)
-	Bool(c, &m.Noncurrent)
-}
-
 // ExpireObject is the deletion by a lifecycle rule, since 0.12.0. It fails with Conflict unless all facts
 // on which the rule has decided still hold. The reply is Empty.
+//
+//wire:message 1030 change
 type ExpireObject struct {
 	DeleteObject
 	// Upload means that Version is an unfinished upload.
@@ -360,10 +253,6 @@ type ExpireObject struct {
 	Newer uint32
 }
 
-// Kind implements Message.
-func (*ExpireObject) Kind() Kind { return kindExpireObject }
-
-// Fields implements Message.
 func (m *ExpireObject) Fields(c *Codec) {
 	m.DeleteObject.Fields(c)
 	Bool(c, &m.Upload)
@@ -378,6 +267,8 @@ func (m *ExpireObject) Fields(c *Codec) {
 // SetObject changes the tags, the retention or the legal hold of a version. A change that would
 // weaken a retention is refused with NotOwner. The reply is a BucketObject. If that is a delete
 // marker, nothing was changed.
+//
+//wire:message 436 change
 type SetObject struct {
 	BucketRef
 	Key          string
@@ -390,19 +281,15 @@ type SetObject struct {
 	Bypass       bool // allow weakening governance retention
 }
 
-// Kind implements Message.
-func (*SetObject) Kind() Kind { return kindSetObject }
-
-// Fields implements Message.
 func (m *SetObject) Fields(c *Codec) {
-	m.BucketRef.fields(c)
+	m.BucketRef.Fields(c)
 	Text(c, &m.Key, KeyMax)
 	U64(c, &m.Version)
 	Bool(c, &m.SetTags)
 	Bool(c, &m.SetRetention)
 	Bool(c, &m.SetLegalHold)
 	codePairs(c, &m.Tags)
-	CodeObjectLock(c, &m.Lock)
+	m.Lock.Fields(c)
 	Bool(c, &m.Bypass)
 }
 
@@ -417,17 +304,19 @@ const (
 )
 
 // ListObjects lists a bucket in byte order of the keys. The reply is an ObjectPage.
+//
+//wire:message 437
 type ListObjects struct {
 	BucketRef
 	Of        Listing
-	Prefix    string
-	Delimiter string
+	Prefix    string `wire:"KeyMax"`
+	Delimiter string `wire:"KeyMax"`
 	// After is the last key or common prefix of the previous page. If AfterVersion is not 0, the
 	// listing continues within that key, after that version or upload.
-	After        string
+	After        string `wire:"KeyMax"`
 	AfterVersion VersionID
 	// From is the Next of the previous reply, if it had one.
-	From  string
+	From  string `wire:"2*KeyMax"`
 	Limit uint32 // of objects and prefixes together, 1 to ObjectPageMax
 	Tags  bool   // include the tags. A listing never includes headers
 	// Brief makes a listing faster. Only Key, Size, Modified and Info of its objects are reliable, and
@@ -435,24 +324,9 @@ type ListObjects struct {
 	Brief bool
 }
 
-// Kind implements Message.
-func (*ListObjects) Kind() Kind { return kindListObjects }
-
-// Fields implements Message.
-func (m *ListObjects) Fields(c *Codec) {
-	m.BucketRef.fields(c)
-	U8(c, &m.Of)
-	Text(c, &m.Prefix, KeyMax)
-	Text(c, &m.Delimiter, KeyMax)
-	Text(c, &m.After, KeyMax)
-	U64(c, &m.AfterVersion)
-	Text(c, &m.From, 2*KeyMax)
-	U32(c, &m.Limit)
-	Bool(c, &m.Tags)
-	Bool(c, &m.Brief)
-}
-
 // ObjectPage is a part of a listing.
+//
+//wire:message 438
 type ObjectPage struct {
 	Objects  []BucketObject
 	Prefixes []string
@@ -464,10 +338,6 @@ type ObjectPage struct {
 	Now  int64 // the leader's time
 }
 
-// Kind implements Message.
-func (*ObjectPage) Kind() Kind { return kindObjectPage }
-
-// Fields implements Message.
 func (m *ObjectPage) Fields(c *Codec) {
 	List(c, &m.Objects, ObjectPageMax, func(c *Codec, o *BucketObject) { o.summary(c) })
 	List(c, &m.Prefixes, ObjectPageMax, func(c *Codec, p *string) { Text(c, p, KeyMax) })

@@ -4,57 +4,24 @@ import "github.com/ashlarfs/ashlar"
 
 // Messages about multipart uploads.
 
-const (
-	kindBeginUpload Kind = 440
-	kindClaimPart   Kind = 441
-	kindCommitPart  Kind = 442
-	kindListParts   Kind = 443
-	kindAbortUpload Kind = 444
-	kindUpload      Kind = 445
-)
-
-var (
-	_ = registerChange[BeginUpload]()
-	_ = registerChange[ClaimPart]()
-	_ = registerChange[CommitPart]()
-	_ = register[ListParts]()
-	_ = registerChange[AbortUpload]()
-	_ = register[Upload]()
-)
-
 // PartsMax is the highest part number.
 const PartsMax = 10000
 
 // UploadRef names a multipart upload. Its ID is the inode of its staging file.
 type UploadRef struct {
 	BucketRef
-	Key    string
+	Key    string `wire:"KeyMax"`
 	Upload ashlar.Inode
 }
 
-func (r *UploadRef) fields(c *Codec) {
-	r.BucketRef.fields(c)
-	Text(c, &r.Key, KeyMax)
-	U64(c, &r.Upload)
-}
-
 // BeginUpload starts a multipart upload. The reply is an Upload.
+//
+//wire:message 440 change
 type BeginUpload struct {
 	BucketRef
-	Key  string
+	Key  string `wire:"KeyMax"`
 	Info ObjectInfo
 	Lock ObjectLock
-}
-
-// Kind implements Message.
-func (*BeginUpload) Kind() Kind { return kindBeginUpload }
-
-// Fields implements Message.
-func (m *BeginUpload) Fields(c *Codec) {
-	m.BucketRef.fields(c)
-	Text(c, &m.Key, KeyMax)
-	CodeObjectInfo(c, &m.Info)
-	CodeObjectLock(c, &m.Lock)
 }
 
 // Part is an uploaded part.
@@ -62,20 +29,10 @@ type Part struct {
 	Number   uint32
 	Size     uint64
 	Modified int64
-	ETag     string
-	Checksum string // the value, in the algorithm of the upload
+	ETag     string `wire:"tokenMax"`
+	Checksum string `wire:"tokenMax"` // the value, in the algorithm of the upload
 	// Inode is the file that holds the part. It is 0 if the part is in its slot of the staging file.
 	Inode ashlar.Inode
-}
-
-// CodePart codes a part.
-func CodePart(c *Codec, p *Part) {
-	U32(c, &p.Number)
-	U64(c, &p.Size)
-	I64(c, &p.Modified)
-	Text(c, &p.ETag, tokenMax)
-	Text(c, &p.Checksum, tokenMax)
-	U64(c, &p.Inode)
 }
 
 // Claim is the result of a ClaimPart.
@@ -92,6 +49,8 @@ const (
 )
 
 // Upload is the state of a multipart upload.
+//
+//wire:message 445
 type Upload struct {
 	ID    ashlar.Inode
 	Began int64
@@ -106,94 +65,46 @@ type Upload struct {
 	// Claim, Data, Hint, UID and GID are set in the reply to ClaimPart.
 	Claim    Claim
 	Data     Object
-	Hint     string
+	Hint     string `wire:"HintMax"`
 	UID, GID uint32
 
 	// Parts and More are set in the reply to ListParts.
-	Parts []Part
+	Parts []Part `wire:"PartsMax"`
 	More  bool
-}
-
-// Kind implements Message.
-func (*Upload) Kind() Kind { return kindUpload }
-
-// Fields implements Message.
-func (m *Upload) Fields(c *Codec) {
-	U64(c, &m.ID)
-	I64(c, &m.Began)
-	CodeObjectInfo(c, &m.Info)
-	CodeObjectLock(c, &m.Lock)
-	U64(c, &m.SlotSize)
-	U64(c, &m.Revision)
-	U8(c, &m.Claim)
-	CodeObject(c, &m.Data)
-	Text(c, &m.Hint, HintMax)
-	U32(c, &m.UID)
-	U32(c, &m.GID)
-	List(c, &m.Parts, PartsMax, CodePart)
-	Bool(c, &m.More)
 }
 
 // ClaimPart asks for the slot of a part in the staging file. Each slot is granted once. The reply
 // is an Upload without headers and tags.
+//
+//wire:message 441 change
 type ClaimPart struct {
 	UploadRef
 	Number uint32
 	Size   uint64
 }
 
-// Kind implements Message.
-func (*ClaimPart) Kind() Kind { return kindClaimPart }
-
-// Fields implements Message.
-func (m *ClaimPart) Fields(c *Codec) {
-	m.UploadRef.fields(c)
-	U32(c, &m.Number)
-	U64(c, &m.Size)
-}
-
 // CommitPart records a part whose data is on stable storage. It replaces an earlier part with the
 // same number. The reply is Empty.
+//
+//wire:message 442 change
 type CommitPart struct {
 	UploadRef
 	Part   Part
 	Source ashlar.Inode // as in PutObject
 }
 
-// Kind implements Message.
-func (*CommitPart) Kind() Kind { return kindCommitPart }
-
-// Fields implements Message.
-func (m *CommitPart) Fields(c *Codec) {
-	m.UploadRef.fields(c)
-	CodePart(c, &m.Part)
-	U64(c, &m.Source)
-}
-
 // ListParts lists up to Limit parts whose numbers are above After. The reply is an Upload.
+//
+//wire:message 443
 type ListParts struct {
 	UploadRef
 	After uint32
 	Limit uint32
 }
 
-// Kind implements Message.
-func (*ListParts) Kind() Kind { return kindListParts }
-
-// Fields implements Message.
-func (m *ListParts) Fields(c *Codec) {
-	m.UploadRef.fields(c)
-	U32(c, &m.After)
-	U32(c, &m.Limit)
-}
-
 // AbortUpload ends an upload and deletes its parts. The reply is Empty.
+//
+//wire:message 444 change
 type AbortUpload struct {
 	UploadRef
 }
-
-// Kind implements Message.
-func (*AbortUpload) Kind() Kind { return kindAbortUpload }
-
-// Fields implements Message.
-func (m *AbortUpload) Fields(c *Codec) { m.UploadRef.fields(c) }

@@ -5,10 +5,6 @@ import (
 	"github.com/ashlarfs/ashlar/report"
 )
 
-const kindReportCatalogs Kind = 499
-
-var _ = register[ReportCatalogs]()
-
 // DiskCatalog is the work that is left of the rebuild of a disk's catalog.
 type DiskCatalog struct {
 	UUID UUID
@@ -17,15 +13,13 @@ type DiskCatalog struct {
 
 // ReportCatalogs tells the leader which disks of a chunkserver are rebuilding their catalogs, whenever
 // that or their progress changes (since 0.9.0). Answer: Empty.
+//
+//wire:message 499
 type ReportCatalogs struct {
 	Session ashlar.SessionID
 	Disks   []DiskCatalog
 }
 
-// Kind implements Message.
-func (*ReportCatalogs) Kind() Kind { return kindReportCatalogs }
-
-// Fields implements Message.
 func (m *ReportCatalogs) Fields(c *Codec) {
 	U64(c, &m.Session)
 	List(c, &m.Disks, DisksMax, func(c *Codec, d *DiskCatalog) {

@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -218,3 +219,41 @@ func U32s[T ~uint32](c *Codec, v *[]T, limit int) { List(c, v, limit, U32[T]) }
 
 // U64s codes a list of 64-bit integers.
 func U64s[T ~uint64](c *Codec, v *[]T, limit int) { List(c, v, limit, U64[T]) }
+
+// Structs codes a list whose elements have a Fields method.
+func Structs[T any, P interface {
+	*T
+	Fields(*Codec)
+}](c *Codec, v *[]T, limit int) {
+	List(c, v, limit, func(c *Codec, e *T) { P(e).Fields(c) })
+}
+
+// extension is the state of a codec around an extensible struct.
+type extension struct {
+	start int    // when writing, the offset of the struct's first field
+	rest  []byte // when reading, the input after the struct
+}
+
+// beginExtensible codes the 4-byte length of an extensible struct, and limits the input to the struct.
+func (c *Codec) beginExtensible() extension {
+	var n uint32
+	if U32(c, &n); !c.reading {
+		return extension{start: len(c.b)}
+	}
+	fields := c.take(int(min(n, math.MaxInt32)))
+	rest := c.b
+	c.b = fields
+	return extension{rest: rest}
+}
+
+// atEnd reports whether the sender has omitted the remaining fields of an extensible struct.
+func (c *Codec) atEnd() bool { return c.reading && len(c.b) == 0 }
+
+// endExtensible skips the unknown fields of an extensible struct, or writes its length.
+func (c *Codec) endExtensible(e extension) {
+	if c.reading {
+		c.b = e.rest
+		return
+	}
+	binary.LittleEndian.PutUint32(c.b[e.start-4:], uint32(len(c.b)-e.start))
+}

@@ -1,37 +1,16 @@
 package wire
 
-const (
-	kindMakeConsoleLink Kind = 380
-	kindConsoleLink     Kind = 381
-)
-
-var (
-	_ = register[MakeConsoleLink]()
-	_ = register[ConsoleLink]()
-)
-
 // MakeConsoleLink asks a node for a link that signs in to its console once. Answer: ConsoleLink.
+//
+//wire:message 380
 type MakeConsoleLink struct {
-	Name string // of whom it is for, by the caller's word
-	Role string
-}
-
-// Kind implements Message.
-func (*MakeConsoleLink) Kind() Kind { return kindMakeConsoleLink }
-
-// Fields implements Message.
-func (m *MakeConsoleLink) Fields(c *Codec) {
-	Text(c, &m.Name, textMax)
-	Text(c, &m.Role, textMax)
+	Name string `wire:"textMax"` // of whom it is for, by the caller's word
+	Role string `wire:"textMax"`
 }
 
 // ConsoleLink is such a link.
+//
+//wire:message 381
 type ConsoleLink struct {
-	URL string
+	URL string `wire:"textMax"`
 }
-
-// Kind implements Message.
-func (*ConsoleLink) Kind() Kind { return kindConsoleLink }
-
-// Fields implements Message.
-func (m *ConsoleLink) Fields(c *Codec) { Text(c, &m.URL, textMax) }

@@ -4,23 +4,6 @@ import "github.com/ashlarfs/ashlar"
 
 // Messages by which a master learns what the data disks hold, in order to reconcile older metadata
 // with them. They exist since 0.7.0. A chunkserver answers them without a registration.
-const (
-	kindGetNodeContents Kind = 540
-	kindNodeContents    Kind = 541
-	kindListLayers      Kind = 542
-	kindLayerPage       Kind = 543
-	kindListChunks      Kind = 544
-	kindChunkPage       Kind = 545
-)
-
-var (
-	_ = register[GetNodeContents]()
-	_ = register[NodeContents]()
-	_ = register[ListLayers]()
-	_ = register[LayerPage]()
-	_ = register[ListChunks]()
-	_ = register[ChunkPage]()
-)
 
 // Sizes of pages.
 const (
@@ -32,15 +15,13 @@ const (
 const GenerationMerged = ^ashlar.Generation(0)
 
 // GetNodeContents asks a chunkserver for its disks and their groups. Answer: NodeContents.
+//
+//wire:message 540
 type GetNodeContents struct{}
 
-// Kind implements Message.
-func (*GetNodeContents) Kind() Kind { return kindGetNodeContents }
-
-// Fields implements Message.
-func (*GetNodeContents) Fields(*Codec) {}
-
 // NodeContents describes a chunkserver and its working disks.
+//
+//wire:message 541
 type NodeContents struct {
 	Name  string
 	UUID  UUID // of its data directory
@@ -69,10 +50,6 @@ type Replica struct {
 	Unverified bool         // it may have lost unsynced writes in a power loss
 }
 
-// Kind implements Message.
-func (*NodeContents) Kind() Kind { return kindNodeContents }
-
-// Fields implements Message.
 func (m *NodeContents) Fields(c *Codec) {
 	Text(c, &m.Name, ashlar.NameMax)
 	Fixed(c, m.UUID[:])
@@ -83,9 +60,9 @@ func (m *NodeContents) Fields(c *Codec) {
 	m.Trust.AllFields(c)
 	Bool(c, &m.Serving)
 	List(c, &m.Disks, DisksMax, func(c *Codec, d *DiskContents) {
-		diskInfo(c, &d.DiskInfo)
+		d.DiskInfo.Fields(c)
 		U32(c, &d.History)
-		CodePosition(c, &d.Position)
+		d.Position.Fields(c)
 		List(c, &d.Replicas, nodeGroups, func(c *Codec, r *Replica) {
 			CodeGroup(c, &r.Config)
 			U64(c, &r.LastInSync)
@@ -95,56 +72,29 @@ func (m *NodeContents) Fields(c *Codec) {
 }
 
 // ListLayers asks for the generations and parents of a replica's layers. Answer: LayerPage.
+//
+//wire:message 542
 type ListLayers struct {
 	Disk  UUID
 	Group ashlar.PGID
 	From  uint32 // how many entries of each list to skip
 }
 
-// Kind implements Message.
-func (*ListLayers) Kind() Kind { return kindListLayers }
-
-// Fields implements Message.
-func (m *ListLayers) Fields(c *Codec) {
-	Fixed(c, m.Disk[:])
-	U32(c, &m.Group)
-	U32(c, &m.From)
-}
-
 // LayerPage holds two lists in the order of layers. In the last page both are shorter than LayerPageMax.
+//
+//wire:message 543
 type LayerPage struct {
-	Generations []ObjectGen
-	Stacks      []Stacked
-}
-
-// Kind implements Message.
-func (*LayerPage) Kind() Kind { return kindLayerPage }
-
-// Fields implements Message.
-func (m *LayerPage) Fields(c *Codec) {
-	List(c, &m.Generations, LayerPageMax, func(c *Codec, g *ObjectGen) {
-		U64(c, &g.Layer)
-		U64(c, &g.Gen)
-	})
-	List(c, &m.Stacks, LayerPageMax, CodeStacked)
+	Generations []ObjectGen `wire:"LayerPageMax"`
+	Stacks      []Stacked   `wire:"LayerPageMax"`
 }
 
 // ListChunks asks for the chunks of a replica, from one on. Answer: ChunkPage.
+//
+//wire:message 544
 type ListChunks struct {
 	Disk  UUID
 	Group ashlar.PGID
 	From  ChunkKey
-}
-
-// Kind implements Message.
-func (*ListChunks) Kind() Kind { return kindListChunks }
-
-// Fields implements Message.
-func (m *ListChunks) Fields(c *Codec) {
-	Fixed(c, m.Disk[:])
-	U32(c, &m.Group)
-	U64(c, &m.From.Layer)
-	U32(c, &m.From.Index)
 }
 
 // ChunkSummary describes a chunk without its data. Only ChunkKey is set if its header is unreadable.
@@ -165,8 +115,8 @@ const lostRecordsBit = 1 << 31
 // IsDamaged reports whether the chunk's header or one of its records is lost.
 func (s *ChunkSummary) IsDamaged() bool { return s.Size == 0 || s.LostRecords }
 
-// CodeChunkSummary codes a ChunkSummary.
-func CodeChunkSummary(c *Codec, s *ChunkSummary) {
+// Fields codes a ChunkSummary.
+func (s *ChunkSummary) Fields(c *Codec) {
 	U64(c, &s.Layer)
 	U32(c, &s.Index)
 	U32(c, &s.Size)
@@ -179,14 +129,12 @@ func CodeChunkSummary(c *Codec, s *ChunkSummary) {
 		s.Cover, s.LostRecords = cover&^lostRecordsBit, cover&lostRecordsBit != 0
 	}
 	I64(c, &s.Modified)
-	s.Origin.fields(c)
+	s.Origin.Fields(c)
 }
 
 // ChunkPage lists chunks in the order of layer and index. The last page is empty.
-type ChunkPage struct{ Chunks []ChunkSummary }
-
-// Kind implements Message.
-func (*ChunkPage) Kind() Kind { return kindChunkPage }
-
-// Fields implements Message.
-func (m *ChunkPage) Fields(c *Codec) { List(c, &m.Chunks, ChunkPageMax, CodeChunkSummary) }
+//
+//wire:message 545
+type ChunkPage struct {
+	Chunks []ChunkSummary `wire:"ChunkPageMax"`
+}

@@ -10,29 +10,6 @@ import (
 
 // These messages deal with placement groups that have lost every in-sync replica. They exist since
 // 0.7.0. Each request is safe to repeat.
-const (
-	kindPlanLoss        Kind = 565
-	kindBeginLoss       Kind = 566
-	kindContinueLoss    Kind = 567
-	kindNextLoss        Kind = 568
-	kindLossReply       Kind = 569
-	kindListAffected    Kind = 570
-	kindAffectedPage    Kind = 571
-	kindDescribeReplica Kind = 572
-	kindReplicaInfo     Kind = 573
-)
-
-var (
-	_ = register[PlanLoss]()
-	_ = register[BeginLoss]()
-	_ = register[ContinueLoss]()
-	_ = register[NextLoss]()
-	_ = register[LossReply]()
-	_ = register[ListAffected]()
-	_ = register[AffectedPage]()
-	_ = register[DescribeReplica]()
-	_ = register[ReplicaInfo]()
-)
 
 // Limits of these messages.
 const (
@@ -88,126 +65,70 @@ func CodeAffectedFile(c *Codec, f *report.AffectedFile) {
 }
 
 // PlanLoss asks what the loss of some disks means. It changes nothing. Answer: LossReply.
+//
+//wire:message 565
 type PlanLoss struct {
-	Disks    []ashlar.DiskID
-	Restored bool // as in report.Loss
-}
-
-// Kind implements Message.
-func (*PlanLoss) Kind() Kind { return kindPlanLoss }
-
-// Fields implements Message.
-func (m *PlanLoss) Fields(c *Codec) {
-	U32s(c, &m.Disks, lossDisksMax)
-	Bool(c, &m.Restored)
+	Disks    []ashlar.DiskID `wire:"lossDisksMax"`
+	Restored bool            // as in report.Loss
 }
 
 // BeginLoss records a plan, or finds the unfinished record of the same plan. Answer: LossReply.
+//
+//wire:message 566
 type BeginLoss struct{ Plan report.Loss }
-
-// Kind implements Message.
-func (*BeginLoss) Kind() Kind { return kindBeginLoss }
-
-// Fields implements Message.
-func (m *BeginLoss) Fields(c *Codec) { CodeLoss(c, &m.Plan) }
 
 // ContinueLoss makes the next step towards accepting a loss. With Forget, it deletes a part of the
 // record of the loss instead. Answer: LossReply.
+//
+//wire:message 567
 type ContinueLoss struct {
 	ID     uint32
 	Forget bool
 }
 
-// Kind implements Message.
-func (*ContinueLoss) Kind() Kind { return kindContinueLoss }
-
-// Fields implements Message.
-func (m *ContinueLoss) Fields(c *Codec) {
-	U32(c, &m.ID)
-	Bool(c, &m.Forget)
-}
-
 // NextLoss asks for the first recorded loss with a number above After. Answer: LossReply.
+//
+//wire:message 568
 type NextLoss struct{ After uint32 }
 
-// Kind implements Message.
-func (*NextLoss) Kind() Kind { return kindNextLoss }
-
-// Fields implements Message.
-func (m *NextLoss) Fields(c *Codec) { U32(c, &m.After) }
-
 // LossReply carries a loss. The ID is 0 for a plan, and if there is no such record.
+//
+//wire:message 569
 type LossReply struct{ Loss report.Loss }
-
-// Kind implements Message.
-func (*LossReply) Kind() Kind { return kindLossReply }
-
-// Fields implements Message.
-func (m *LossReply) Fields(c *Codec) { CodeLoss(c, &m.Loss) }
 
 // ListAffected asks for a page of the files of a recorded loss. If Loss is 0, it searches for the
 // files that use Groups instead. Answer: AffectedPage.
+//
+//wire:message 570
 type ListAffected struct {
 	Loss   uint32
-	Groups []ashlar.PGID
-	Cursor []byte // Next of the previous page
-}
-
-// Kind implements Message.
-func (*ListAffected) Kind() Kind { return kindListAffected }
-
-// Fields implements Message.
-func (m *ListAffected) Fields(c *Codec) {
-	U32(c, &m.Loss)
-	U32s(c, &m.Groups, lossGroupsMax)
-	Blob(c, &m.Cursor, ScanCursorMax)
+	Groups []ashlar.PGID `wire:"lossGroupsMax"`
+	Cursor []byte        `wire:"ScanCursorMax"` // Next of the previous page
 }
 
 // AffectedPage is a page of files. A page before the last may be empty.
+//
+//wire:message 571
 type AffectedPage struct {
-	Files   []report.AffectedFile
-	Scanned uint64 // inodes or records that were read for this page
-	Next    []byte // empty on the last page
-}
-
-// Kind implements Message.
-func (*AffectedPage) Kind() Kind { return kindAffectedPage }
-
-// Fields implements Message.
-func (m *AffectedPage) Fields(c *Codec) {
-	List(c, &m.Files, affectedMax, CodeAffectedFile)
-	U64(c, &m.Scanned)
-	Blob(c, &m.Next, ScanCursorMax)
+	Files   []report.AffectedFile `wire:"affectedMax"`
+	Scanned uint64                // inodes or records that were read for this page
+	Next    []byte                `wire:"ScanCursorMax"` // empty on the last page
 }
 
 // DescribeReplica asks a chunkserver what a disk stores of a group. Answer: ReplicaInfo.
+//
+//wire:message 572
 type DescribeReplica struct {
 	Disk  ashlar.DiskID
 	Group ashlar.PGID
 }
 
-// Kind implements Message.
-func (*DescribeReplica) Kind() Kind { return kindDescribeReplica }
-
-// Fields implements Message.
-func (m *DescribeReplica) Fields(c *Codec) {
-	U32(c, &m.Disk)
-	U32(c, &m.Group)
-}
-
 // ReplicaInfo describes a replica. The zero value means that the disk has nothing of the group.
+//
+//wire:message 573
 type ReplicaInfo struct {
 	LastInSync ashlar.Epoch // 0 if the replica was never complete
 	HasChunks  bool
-}
-
-// Kind implements Message.
-func (*ReplicaInfo) Kind() Kind { return kindReplicaInfo }
-
-// Fields implements Message.
-func (m *ReplicaInfo) Fields(c *Codec) {
-	U64(c, &m.LastInSync)
-	Bool(c, &m.HasChunks)
 }
 
 // Text returns a version ID as S3 clients see it.

@@ -2,10 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const kindReportDevices Kind = 492
-
-var _ = register[ReportDevices]()
-
 // SharedDisk is a disk that has a file system or a drive in common with another disk of its node.
 // Each set of such disks is named by its lowest disk number.
 type SharedDisk struct {
@@ -25,16 +21,9 @@ func CodeSharedDisks(c *Codec, list *[]SharedDisk) {
 
 // ReportDevices tells the leader which disks of a chunkserver share a file system or a drive. It
 // follows each registration, and replaces the previous report (since 0.8.0). Answer: Empty.
+//
+//wire:message 492
 type ReportDevices struct {
 	Session ashlar.SessionID
-	Shared  []SharedDisk
-}
-
-// Kind implements Message.
-func (*ReportDevices) Kind() Kind { return kindReportDevices }
-
-// Fields implements Message.
-func (m *ReportDevices) Fields(c *Codec) {
-	U64(c, &m.Session)
-	CodeSharedDisks(c, &m.Shared)
+	Shared  []SharedDisk `wire:"DisksMax"`
 }

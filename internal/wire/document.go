@@ -1,21 +1,5 @@
 package wire
 
-const (
-	kindPutDocuments   Kind = 88
-	kindDocumentsRep   Kind = 89
-	kindListDocuments  Kind = 90
-	kindDocumentsPage  Kind = 91
-	kindWatchDocuments Kind = 92
-)
-
-var (
-	_ = registerChange[PutDocuments]()
-	_ = register[DocumentsReply]()
-	_ = register[ListDocuments]()
-	_ = register[DocumentsPage]()
-	_ = register[WatchDocuments]()
-)
-
 // Limits of documents.
 const (
 	// DocumentNameMax is the longest name of a document, in bytes.
@@ -41,91 +25,54 @@ const (
 // Version is the revision of the commit that wrote it, so that none is ever
 // given twice, and 0 if it is not there.
 type Document struct {
-	Name    string
+	Name    string `wire:"DocumentNameMax"`
 	Version uint64
-	Delete  bool // in PutDocuments only
-	Value   []byte
-}
-
-func codeDocument(c *Codec, d *Document) {
-	Text(c, &d.Name, DocumentNameMax)
-	U64(c, &d.Version)
-	Bool(c, &d.Delete)
-	Blob(c, &d.Value, DocumentMax)
+	Delete  bool   // in PutDocuments only
+	Value   []byte `wire:"DocumentMax"`
 }
 
 // PutDocuments changes documents, all or none: each must be of the Version
 // given, 0 for one that is not there, otherwise the answer is ashlar.Exist or
 // ashlar.Conflict. Answer: DocumentsReply.
+//
+//wire:message 88 change
 type PutDocuments struct {
-	Documents []Document
+	Documents []Document `wire:"DocumentsMax"`
 }
-
-// Kind implements Message.
-func (*PutDocuments) Kind() Kind { return kindPutDocuments }
-
-// Fields implements Message.
-func (m *PutDocuments) Fields(c *Codec) { List(c, &m.Documents, DocumentsMax, codeDocument) }
 
 // DocumentsReply is the revision of documents: the number of the last commit
 // that changed any.
+//
+//wire:message 89
 type DocumentsReply struct {
 	Revision uint64
 }
 
-// Kind implements Message.
-func (*DocumentsReply) Kind() Kind { return kindDocumentsRep }
-
-// Fields implements Message.
-func (m *DocumentsReply) Fields(c *Codec) { U64(c, &m.Revision) }
-
 // ListDocuments asks for the documents whose names begin with Prefix and come
 // after After. Answer: DocumentsPage.
+//
+//wire:message 90
 type ListDocuments struct {
-	Prefix string
-	After  string
-}
-
-// Kind implements Message.
-func (*ListDocuments) Kind() Kind { return kindListDocuments }
-
-// Fields implements Message.
-func (m *ListDocuments) Fields(c *Codec) {
-	Text(c, &m.Prefix, DocumentNameMax)
-	Text(c, &m.After, DocumentNameMax)
+	Prefix string `wire:"DocumentNameMax"`
+	After  string `wire:"DocumentNameMax"`
 }
 
 // DocumentsPage is documents in order of name, as of a revision. More says that
 // others follow the last.
+//
+//wire:message 91
 type DocumentsPage struct {
 	Revision  uint64
 	More      bool
-	Documents []Document
-}
-
-// Kind implements Message.
-func (*DocumentsPage) Kind() Kind { return kindDocumentsPage }
-
-// Fields implements Message.
-func (m *DocumentsPage) Fields(c *Codec) {
-	U64(c, &m.Revision)
-	Bool(c, &m.More)
-	List(c, &m.Documents, DocumentsPageMax, codeDocument)
+	Documents []Document `wire:"DocumentsPageMax"`
 }
 
 // WatchDocuments is answered when a document whose name begins with Prefix was
 // changed after Revision, or after a while. Answer: DocumentsReply, with Revision
 // as it was if nothing changed.
+//
+//wire:message 92
 type WatchDocuments struct {
-	Prefix   string
+	Prefix   string `wire:"DocumentNameMax"`
 	Revision uint64
-}
-
-// Kind implements Message.
-func (*WatchDocuments) Kind() Kind { return kindWatchDocuments }
-
-// Fields implements Message.
-func (m *WatchDocuments) Fields(c *Codec) {
-	Text(c, &m.Prefix, DocumentNameMax)
-	U64(c, &m.Revision)
 }

@@ -51,7 +51,7 @@ func fingerprint(t *testing.T, k Kind) (sum uint32) {
 func TestEncodingsDoNotChangeByAccident(t *testing.T) {
 	const file = "testdata/encodings.txt"
 	var lines []string
-	for _, k := range slices.Sorted(slices.Values(Kinds())) {
+	for _, k := range Kinds() {
 		lines = append(lines, fmt.Sprintf("%d %s %08x\n", k, reflect.TypeOf(New(k)).Elem().Name(), fingerprint(t, k)))
 	}
 	if *update {

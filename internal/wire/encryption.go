@@ -1,19 +1,6 @@
 package wire
 
 // Messages of encryption at rest. They exist since 0.13.0.
-const (
-	kindGetEncryption    Kind = 1410
-	kindEncryptionReport Kind = 1411
-	kindGetJoinRules     Kind = 1412
-	kindJoinRules        Kind = 1413
-)
-
-var (
-	_ = register[GetEncryption]()
-	_ = register[EncryptionReport]()
-	_ = register[GetJoinRules]()
-	_ = register[JoinRules]()
-)
 
 // EncryptionDocument is the document that holds [EncryptionSettings] as JSON.
 const EncryptionDocument = "encryption"
@@ -27,45 +14,26 @@ type EncryptionSettings struct {
 }
 
 // GetEncryption asks any node to examine its storage. Answer: EncryptionReport.
+//
+//wire:message 1410
 type GetEncryption struct{}
 
-// Kind implements Message.
-func (*GetEncryption) Kind() Kind { return kindGetEncryption }
-
-// Fields implements Message.
-func (*GetEncryption) Fields(*Codec) {}
-
 // EncryptionReport describes the storage of one node.
+//
+//wire:message 1411
 type EncryptionReport struct {
-	Locations []byte // a list of report.StorageLocation as JSON
-	Settings  []byte // the node's copy of the EncryptionSettings as JSON
-}
-
-// Kind implements Message.
-func (*EncryptionReport) Kind() Kind { return kindEncryptionReport }
-
-// Fields implements Message.
-func (m *EncryptionReport) Fields(c *Codec) {
-	Blob(c, &m.Locations, reportMax)
-	Blob(c, &m.Settings, DocumentMax)
+	Locations []byte `wire:"reportMax"`   // a list of report.StorageLocation as JSON
+	Settings  []byte `wire:"DocumentMax"` // the node's copy of the EncryptionSettings as JSON
 }
 
 // GetJoinRules asks any node for the requirements of new nodes. A join token may send it. Answer: JoinRules.
+//
+//wire:message 1412
 type GetJoinRules struct{}
 
-// Kind implements Message.
-func (*GetJoinRules) Kind() Kind { return kindGetJoinRules }
-
-// Fields implements Message.
-func (*GetJoinRules) Fields(*Codec) {}
-
 // JoinRules has the requirements that a machine must check before it stores the cluster's secret.
+//
+//wire:message 1413
 type JoinRules struct {
 	EncryptionRequired bool
 }
-
-// Kind implements Message.
-func (*JoinRules) Kind() Kind { return kindJoinRules }
-
-// Fields implements Message.
-func (m *JoinRules) Fields(c *Codec) { Bool(c, &m.EncryptionRequired) }

@@ -2,18 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const (
-	kindListEvents  Kind = 350
-	kindEventsPage  Kind = 351
-	kindReportEvent Kind = 352
-)
-
-var (
-	_ = register[ListEvents]()
-	_ = register[EventsPage]()
-	_ = register[ReportEvent]()
-)
-
 // Limits of events.
 const (
 	// EventTextMax is the longest that any text of an event is, in bytes.
@@ -118,8 +106,8 @@ func Clip(s string, n int) string {
 	return s[:end] + "..."
 }
 
-// CodeEvent codes an event.
-func CodeEvent(c *Codec, e *Event) {
+// Fields codes an event.
+func (e *Event) Fields(c *Codec) {
 	U64(c, &e.Number)
 	I64(c, &e.Time)
 	U64(c, &e.Term)
@@ -133,56 +121,31 @@ func CodeEvent(c *Codec, e *Event) {
 
 // ListEvents asks for events that are numbered above After, without a session. With Wait
 // the answer is held for a while if there is none at all. Answer: EventsPage.
+//
+//wire:message 350
 type ListEvents struct {
 	After uint64
 	Since int64    // none of an earlier Time
-	Key   string   // only those of this name or id
-	Kinds []string // only of these
+	Key   string   `wire:"EventTextMax"`               // only those of this name or id
+	Kinds []string `wire:"eventKindsMax,EventTextMax"` // only of these
 	Wait  bool
-}
-
-// Kind implements Message.
-func (*ListEvents) Kind() Kind { return kindListEvents }
-
-// Fields implements Message.
-func (m *ListEvents) Fields(c *Codec) {
-	U64(c, &m.After)
-	I64(c, &m.Since)
-	Text(c, &m.Key, EventTextMax)
-	List(c, &m.Kinds, eventKindsMax, func(c *Codec, s *string) { Text(c, s, EventTextMax) })
-	Bool(c, &m.Wait)
 }
 
 // EventsPage is the events asked for that are numbered up to Last, in order. More says that
 // there are later ones to look at.
+//
+//wire:message 351
 type EventsPage struct {
-	Events []Event
+	Events []Event `wire:"EventsPageMax"`
 	Last   uint64
 	More   bool
 }
 
-// Kind implements Message.
-func (*EventsPage) Kind() Kind { return kindEventsPage }
-
-// Fields implements Message.
-func (m *EventsPage) Fields(c *Codec) {
-	List(c, &m.Events, EventsPageMax, CodeEvent)
-	U64(c, &m.Last)
-	Bool(c, &m.More)
-}
-
 // ReportEvent is a node's word of what an administrator has had it do, past the masters. Nonce
 // is the same when it is sent again. Answer: Empty.
+//
+//wire:message 352
 type ReportEvent struct {
 	Nonce uint64
 	Event Event
-}
-
-// Kind implements Message.
-func (*ReportEvent) Kind() Kind { return kindReportEvent }
-
-// Fields implements Message.
-func (m *ReportEvent) Fields(c *Codec) {
-	U64(c, &m.Nonce)
-	CodeEvent(c, &m.Event)
 }

@@ -6,16 +6,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-const (
-	kindExplain      Kind = 203
-	kindExplainReply Kind = 204
-)
-
-var (
-	_ = register[Explain]()
-	_ = register[ExplainReply]()
-)
-
 // Limits of one explanation.
 const (
 	// ExplainMax is the most placement groups in one answer; the rest follows
@@ -30,38 +20,23 @@ const (
 // Disk or on Node, or if none of these is given about all of them; at most
 // ExplainMax above After are answered at once. LostNodes and LostDisks are
 // supposed to be gone for good from now on. Answer: ExplainReply.
+//
+//wire:message 203
 type Explain struct {
-	Groups    []ashlar.PGID
+	Groups    []ashlar.PGID `wire:"ExplainMax"`
 	Disk      ashlar.DiskID
-	Node      string
+	Node      string `wire:"ashlar.NameMax"`
 	After     ashlar.PGID
-	LostNodes []string
-	LostDisks []ashlar.DiskID
-}
-
-// Kind implements Message.
-func (*Explain) Kind() Kind { return kindExplain }
-
-// Fields implements Message.
-func (m *Explain) Fields(c *Codec) {
-	U32s(c, &m.Groups, ExplainMax)
-	U32(c, &m.Disk)
-	Text(c, &m.Node, ashlar.NameMax)
-	U32(c, &m.After)
-	List(c, &m.LostNodes, ExplainLostMax, func(c *Codec, s *string) { Text(c, s, ashlar.NameMax) })
-	U32s(c, &m.LostDisks, ExplainLostMax)
+	LostNodes []string        `wire:"ExplainLostMax,ashlar.NameMax"`
+	LostDisks []ashlar.DiskID `wire:"ExplainLostMax"`
 }
 
 // ExplainReply is an Explanation as JSON, as StatusReply is.
+//
+//wire:message 204
 type ExplainReply struct {
-	JSON []byte
+	JSON []byte `wire:"BodyMax-64"`
 }
-
-// Kind implements Message.
-func (*ExplainReply) Kind() Kind { return kindExplainReply }
-
-// Fields implements Message.
-func (m *ExplainReply) Fields(c *Codec) { Blob(c, &m.JSON, BodyMax-64) }
 
 // Set replaces the reply's content by e.
 func (m *ExplainReply) Set(e *Explanation) (err error) {

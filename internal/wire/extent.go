@@ -9,39 +9,28 @@ const RunsMax = ashlar.ChunkSizeMax / ashlar.BlockSize / 2
 // as zeros. With Than it asks where the chunk may differ from that of another
 // layer. Only the primary answers, with a RunsReply, once the writes in flight
 // there are done.
+//
+//wire:message 85
 type Runs struct {
 	Address
 	Off  uint32
 	Len  uint32
 	Than ashlar.LayerID
 	// ThanGrant is the grant for Than.
-	ThanGrant Grant
-}
-
-// Kind implements Message.
-func (*Runs) Kind() Kind { return kindRuns }
-
-// Fields implements Message.
-func (m *Runs) Fields(c *Codec) {
-	m.Address.fields(c)
-	U32(c, &m.Off)
-	U32(c, &m.Len)
-	U64(c, &m.Than)
+	ThanGrant Grant `wire:"-"`
 }
 
 // RunsReply lists runs of data, in order: Starts and Ends in bytes of the
 // chunk, whole blocks. If there are none, Next is the first chunk after this
 // one that the group has anything of, or anything different, ^0 if there is none.
+//
+//wire:message 86
 type RunsReply struct {
 	Starts []uint32
 	Ends   []uint32
 	Next   uint32
 }
 
-// Kind implements Message.
-func (*RunsReply) Kind() Kind { return kindRunsReply }
-
-// Fields implements Message.
 func (m *RunsReply) Fields(c *Codec) {
 	U32s(c, &m.Starts, RunsMax)
 	U32s(c, &m.Ends, RunsMax)
@@ -55,34 +44,18 @@ func (m *RunsReply) Fields(c *Codec) {
 // primary fetches itself: from its own disk, or from SourceAddr, where the
 // primary of the source is. Source carries what a Read of it would. Answer:
 // Empty.
+//
+//wire:message 87
 type CopyRange struct {
 	Address
+	Seq       uint64
+	Lowest    uint64
+	Flags     uint32 // of Write
+	Off       uint32
+	Len       uint32
+	ChunkSize uint32
 	Origin
-	Seq        uint64
-	Lowest     uint64
-	Flags      uint32 // of Write
-	Off        uint32
-	Len        uint32
-	ChunkSize  uint32
 	Source     Address
-	SourceAddr string
+	SourceAddr string `wire:"textMax"`
 	SourceOff  uint32
-}
-
-// Kind implements Message.
-func (*CopyRange) Kind() Kind { return kindCopyRange }
-
-// Fields implements Message.
-func (m *CopyRange) Fields(c *Codec) {
-	m.Address.fields(c)
-	U64(c, &m.Seq)
-	U64(c, &m.Lowest)
-	U32(c, &m.Flags)
-	U32(c, &m.Off)
-	U32(c, &m.Len)
-	U32(c, &m.ChunkSize)
-	m.Origin.fields(c)
-	m.Source.fields(c)
-	Text(c, &m.SourceAddr, textMax)
-	U32(c, &m.SourceOff)
 }

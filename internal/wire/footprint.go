@@ -3,17 +3,6 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 // These messages judge space on single disks, since 0.16.0. See docs/internals/protocol/trash.md and tier.md.
-const (
-	kindMeasureFootprints Kind = 1820
-	kindFootprints        Kind = 1821
-	kindCheckSpare        Kind = 1822
-)
-
-var (
-	_ = register[MeasureFootprints]()
-	_ = register[Footprints]()
-	_ = register[CheckSpare]()
-)
 
 const (
 	// FootprintsMax is the most layers in one MeasureFootprints.
@@ -30,23 +19,12 @@ type DeletedLayer struct {
 }
 
 // MeasureFootprints asks a group's primary where the data of some layers is. Only the leader sends it. Answer: Footprints.
+//
+//wire:message 1820
 type MeasureFootprints struct {
 	Group  ashlar.PGID
 	Epoch  ashlar.Epoch
-	Layers []DeletedLayer
-}
-
-// Kind implements Message.
-func (*MeasureFootprints) Kind() Kind { return kindMeasureFootprints }
-
-// Fields implements Message.
-func (m *MeasureFootprints) Fields(c *Codec) {
-	U32(c, &m.Group)
-	U64(c, &m.Epoch)
-	List(c, &m.Layers, FootprintsMax, func(c *Codec, l *DeletedLayer) {
-		U64(c, &l.Layer)
-		U64(c, &l.Survivor)
-	})
+	Layers []DeletedLayer `wire:"FootprintsMax"`
 }
 
 // Footprint is the space of a layer on each disk of a placement group or of a shard set.
@@ -56,24 +34,16 @@ type Footprint struct {
 }
 
 // Footprints describes the first layers of a MeasureFootprints, and at least one.
-type Footprints struct{ Layers [][]Footprint }
-
-// Kind implements Message.
-func (*Footprints) Kind() Kind { return kindFootprints }
-
-// Fields implements Message.
-func (m *Footprints) Fields(c *Codec) {
-	List(c, &m.Layers, FootprintsMax, func(c *Codec, list *[]Footprint) {
-		List(c, list, ShardSetsMax+1, func(c *Codec, f *Footprint) {
-			U64(c, &f.Set)
-			U64(c, &f.Bytes)
-			U64(c, &f.Files)
-		})
-	})
+//
+//wire:message 1821
+type Footprints struct {
+	Layers [][]Footprint `wire:"FootprintsMax,ShardSetsMax+1"`
 }
 
 // CheckSpare asks whether a disk can take data for a cold tier, and still has SparePercent free. Only nodes send it.
 // Answer: Empty, or an error of the kind NoSpace.
+//
+//wire:message 1822
 type CheckSpare struct {
 	Disk  ashlar.DiskID
 	Bytes uint64
@@ -81,15 +51,4 @@ type CheckSpare struct {
 	// disk has only replicas of other pools.
 	Frees bool
 	Pool  uint32
-}
-
-// Kind implements Message.
-func (*CheckSpare) Kind() Kind { return kindCheckSpare }
-
-// Fields implements Message.
-func (m *CheckSpare) Fields(c *Codec) {
-	U32(c, &m.Disk)
-	U64(c, &m.Bytes)
-	Bool(c, &m.Frees)
-	U32(c, &m.Pool)
 }

@@ -2,16 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const (
-	kindInheritLeases   Kind = 1700
-	kindInheritedLeases Kind = 1701
-)
-
-var (
-	_ = register[InheritLeases]()
-	_ = register[InheritedLeases]()
-)
-
 // InheritMax is the most inodes in one InheritLeases.
 const InheritMax = 32 << 10
 
@@ -19,27 +9,16 @@ const InheritMax = 32 << 10
 // exclusive leases on Inodes pass to the caller, so no other client sees these inodes before the
 // caller has completed their buffered changes. A session of another key counts as ended already.
 // Answer: InheritedLeases.
+//
+//wire:message 1700
 type InheritLeases struct {
 	Session ashlar.SessionID
-	Inodes  []ashlar.Inode
-}
-
-// Kind implements Message.
-func (*InheritLeases) Kind() Kind { return kindInheritLeases }
-
-// Fields implements Message.
-func (m *InheritLeases) Fields(c *Codec) {
-	U64(c, &m.Session)
-	U64s(c, &m.Inodes, InheritMax)
+	Inodes  []ashlar.Inode `wire:"InheritMax"`
 }
 
 // InheritedLeases lists the requested inodes on which the caller holds an exclusive lease.
+//
+//wire:message 1701
 type InheritedLeases struct {
-	Inodes []ashlar.Inode
+	Inodes []ashlar.Inode `wire:"InheritMax"`
 }
-
-// Kind implements Message.
-func (*InheritedLeases) Kind() Kind { return kindInheritedLeases }
-
-// Fields implements Message.
-func (m *InheritedLeases) Fields(c *Codec) { U64s(c, &m.Inodes, InheritMax) }

@@ -2,28 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const (
-	kindJournal          Kind = 71
-	kindJournalReply     Kind = 72
-	kindReserveInodes    Kind = 73
-	kindReserveInodesRep Kind = 74
-	kindRaiseLeases      Kind = 75
-	kindRaiseLeasesReply Kind = 76
-	kindGetJournalKinds  Kind = 78
-	kindJournalKinds     Kind = 79
-)
-
-var (
-	_ = registerChange[Journal]()
-	_ = register[JournalReply]()
-	_ = registerChange[ReserveInodes]()
-	_ = register[ReserveInodesReply]()
-	_ = register[RaiseLeases]()
-	_ = register[RaiseLeasesReply]()
-	_ = register[GetJournalKinds]()
-	_ = register[JournalKinds]()
-)
-
 // Limits of this conversation.
 const (
 	// JournalMax is the most changes in one Journal, and JournalBytes the most
@@ -40,6 +18,8 @@ const (
 // the leader knew of them, in the order in which it made them. The leader
 // evaluates each as the operation that it is; what one is refused does not keep
 // it from the next. Answer: JournalReply.
+//
+//wire:message 71 change
 type Journal struct {
 	List []Journaled
 }
@@ -65,10 +45,6 @@ type Journaled struct {
 	Body   Message
 }
 
-// Kind implements Message.
-func (*Journal) Kind() Kind { return kindJournal }
-
-// Fields implements Message.
 func (m *Journal) Fields(c *Codec) {
 	List(c, &m.List, JournalMax, func(c *Codec, j *Journaled) {
 		I64(c, &j.At)
@@ -138,8 +114,10 @@ func (m *Journaled) body(c *Codec) {
 }
 
 // JournalReply tells what became of each change, in their order.
+//
+//wire:message 72
 type JournalReply struct {
-	Results []JournalResult
+	Results []JournalResult `wire:"JournalMax"`
 }
 
 // JournalResult is one of them. What is the error that it was refused with,
@@ -153,35 +131,19 @@ type JournalResult struct {
 	Gone    bool
 	Limited bool
 	Object  Object
-	Hint    string
-}
-
-// Kind implements Message.
-func (*JournalReply) Kind() Kind { return kindJournalReply }
-
-// Fields implements Message.
-func (m *JournalReply) Fields(c *Codec) {
-	List(c, &m.Results, JournalMax, func(c *Codec, r *JournalResult) {
-		U16(c, &r.What)
-		Bool(c, &r.Gone)
-		Bool(c, &r.Limited)
-		CodeObject(c, &r.Object)
-		Text(c, &r.Hint, HintMax)
-	})
+	Hint    string `wire:"HintMax"`
 }
 
 // GetJournalKinds asks which kinds of changes the leader takes in a Journal beside those
 // that every release does; the first release does not know the question. Answer:
 // JournalKinds.
+//
+//wire:message 78
 type GetJournalKinds struct{}
 
-// Kind implements Message.
-func (*GetJournalKinds) Kind() Kind { return kindGetJournalKinds }
-
-// Fields implements Message.
-func (*GetJournalKinds) Fields(*Codec) {}
-
 // JournalKinds is the sum of such kinds.
+//
+//wire:message 79
 type JournalKinds struct{ Kinds uint64 }
 
 // Kinds of changes.
@@ -201,59 +163,34 @@ func JournalKindOf(change Message) uint64 {
 	return 0
 }
 
-// Kind implements Message.
-func (*JournalKinds) Kind() Kind { return kindJournalKinds }
-
-// Fields implements Message.
-func (m *JournalKinds) Fields(c *Codec) { U64(c, &m.Kinds) }
-
 // ReserveInodes reserves N numbers for inodes, and their layers, that its client
 // is going to make in the volume of Inode. Answer: ReserveInodesReply.
+//
+//wire:message 73 change
 type ReserveInodes struct {
 	Inode ashlar.Inode
 	N     uint32
 }
 
-// Kind implements Message.
-func (*ReserveInodes) Kind() Kind { return kindReserveInodes }
-
-// Fields implements Message.
-func (m *ReserveInodes) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	U32(c, &m.N)
-}
-
 // ReserveInodesReply is the first of them.
+//
+//wire:message 74
 type ReserveInodesReply struct {
 	First ashlar.Inode
 }
 
-// Kind implements Message.
-func (*ReserveInodesReply) Kind() Kind { return kindReserveInodesRep }
-
-// Fields implements Message.
-func (m *ReserveInodesReply) Fields(c *Codec) { U64(c, &m.First) }
-
 // RaiseLeases makes those of a session's leases exclusive that nobody else has
 // or wants; it waits for none. What the session knows under them stays true.
 // Answer: RaiseLeasesReply.
+//
+//wire:message 75
 type RaiseLeases struct {
-	Inodes []ashlar.Inode
+	Inodes []ashlar.Inode `wire:"RaiseMax"`
 }
-
-// Kind implements Message.
-func (*RaiseLeases) Kind() Kind { return kindRaiseLeases }
-
-// Fields implements Message.
-func (m *RaiseLeases) Fields(c *Codec) { U64s(c, &m.Inodes, RaiseMax) }
 
 // RaiseLeasesReply names those that are exclusive now.
+//
+//wire:message 76
 type RaiseLeasesReply struct {
-	Inodes []ashlar.Inode
+	Inodes []ashlar.Inode `wire:"RaiseMax"`
 }
-
-// Kind implements Message.
-func (*RaiseLeasesReply) Kind() Kind { return kindRaiseLeasesReply }
-
-// Fields implements Message.
-func (m *RaiseLeasesReply) Fields(c *Codec) { U64s(c, &m.Inodes, RaiseMax) }

@@ -1,24 +1,13 @@
 package wire
 
-const kindJournalCommit Kind = 113
-
-var _ = registerChange[JournalCommit]()
-
 // JournalCommit is a Journal followed by a Commit, in one log entry (since 0.9.0). The journal may
 // only change attributes of the file that is committed. If the leader refuses any part, it applies
 // nothing. Answer: Entry.
+//
+//wire:message 113 change
 type JournalCommit struct {
 	Journal Journal
 	Commit  Commit
-}
-
-// Kind implements Message.
-func (*JournalCommit) Kind() Kind { return kindJournalCommit }
-
-// Fields implements Message.
-func (m *JournalCommit) Fields(c *Codec) {
-	m.Journal.Fields(c)
-	m.Commit.Fields(c)
 }
 
 // Carries reports whether a change may be sent together with the commit.

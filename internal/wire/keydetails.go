@@ -5,22 +5,6 @@ import (
 	"encoding/binary"
 )
 
-const (
-	kindListKeyDetails  Kind = 1950
-	kindKeyDetailsPage  Kind = 1951
-	kindSetKeyDetails   Kind = 1952
-	kindReportKeyUse    Kind = 1953
-	kindRememberRevoked Kind = 1954
-)
-
-var (
-	_ = register[ListKeyDetails]()
-	_ = register[KeyDetailsPage]()
-	_ = register[SetKeyDetails]()
-	_ = register[ReportKeyUse]()
-	_ = register[RememberRevoked]()
-)
-
 // Limits of KeyDetails, in bytes.
 const (
 	KeyRefMax   = 160
@@ -48,88 +32,51 @@ func (id KeyID) Ref() KeyRef { return KeyRef(id.String()) }
 // S3KeyRef returns the reference to an S3 key.
 func S3KeyRef(accessKey string) KeyRef { return KeyRef("s3:" + accessKey) }
 
-func (r *KeyRef) fields(c *Codec) { Text(c, (*string)(r), KeyRefMax) }
+func (r *KeyRef) Fields(c *Codec) { Text(c, (*string)(r), KeyRefMax) }
 
 // KeyDetails has the facts about a key that can change. Times are nanoseconds since 1970, or 0 for never.
 // The owner and the expiry of an S3 key are in its configuration record instead.
 type KeyDetails struct {
 	Key      KeyRef
-	Owner    string
+	Owner    string `wire:"KeyOwnerMax"`
 	Expires  int64
 	LastUsed int64
 }
 
-// Fields codes the details.
-func (d *KeyDetails) Fields(c *Codec) {
-	d.Key.fields(c)
-	Text(c, &d.Owner, KeyOwnerMax)
-	I64(c, &d.Expires)
-	I64(c, &d.LastUsed)
-}
-
 // ListKeyDetails asks for the details of the keys that sort after After. Answer: KeyDetailsPage.
+//
+//wire:message 1950
 type ListKeyDetails struct {
 	After KeyRef
 }
 
-// Kind implements Message.
-func (*ListKeyDetails) Kind() Kind { return kindListKeyDetails }
-
-// Fields implements Message.
-func (m *ListKeyDetails) Fields(c *Codec) { m.After.fields(c) }
-
 // KeyDetailsPage has details in the order of their keys. More says that others follow.
+//
+//wire:message 1951
 type KeyDetailsPage struct {
-	Keys []KeyDetails
+	Keys []KeyDetails `wire:"KeysPageMax"`
 	More bool
 }
 
-// Kind implements Message.
-func (*KeyDetailsPage) Kind() Kind { return kindKeyDetailsPage }
-
-// Fields implements Message.
-func (m *KeyDetailsPage) Fields(c *Codec) {
-	List(c, &m.Keys, KeysPageMax, func(c *Codec, d *KeyDetails) { d.Fields(c) })
-	Bool(c, &m.More)
-}
-
 // SetKeyDetails sets the owner and the expiry of a client key, which need not be imported yet. Answer: Empty.
+//
+//wire:message 1952
 type SetKeyDetails struct {
 	ID      KeyID
-	Owner   string
+	Owner   string `wire:"KeyOwnerMax"`
 	Expires int64
 }
 
-// Kind implements Message.
-func (*SetKeyDetails) Kind() Kind { return kindSetKeyDetails }
-
-// Fields implements Message.
-func (m *SetKeyDetails) Fields(c *Codec) {
-	U64(c, &m.ID)
-	Text(c, &m.Owner, KeyOwnerMax)
-	I64(c, &m.Expires)
-}
-
 // ReportKeyUse lists the keys that a gateway has just accepted. Answer: Empty.
+//
+//wire:message 1953
 type ReportKeyUse struct {
-	Keys []KeyRef
-}
-
-// Kind implements Message.
-func (*ReportKeyUse) Kind() Kind { return kindReportKeyUse }
-
-// Fields implements Message.
-func (m *ReportKeyUse) Fields(c *Codec) {
-	List(c, &m.Keys, KeysPageMax, func(c *Codec, r *KeyRef) { r.fields(c) })
+	Keys []KeyRef `wire:"KeysPageMax"`
 }
 
 // RememberRevoked adds an S3KeyID to Trust.Revoked, so that the revocation survives a metadata restore. Answer: Empty.
+//
+//wire:message 1954
 type RememberRevoked struct {
 	ID KeyID
 }
-
-// Kind implements Message.
-func (*RememberRevoked) Kind() Kind { return kindRememberRevoked }
-
-// Fields implements Message.
-func (m *RememberRevoked) Fields(c *Codec) { U64(c, &m.ID) }

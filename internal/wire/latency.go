@@ -8,17 +8,6 @@ import (
 
 // These messages let the leader find slow disks and links. They exist since 0.7.0. See
 // docs/internals/protocol/cluster.md, "Latency reports".
-const (
-	kindReportLatency Kind = 150
-	kindPingTargets   Kind = 151
-	kindPing          Kind = 152
-)
-
-var (
-	_ = register[ReportLatency]()
-	_ = register[PingTargets]()
-	_ = register[Ping]()
-)
 
 // PingTargetsMax is the most nodes that one chunkserver pings.
 const PingTargetsMax = 6
@@ -34,62 +23,35 @@ type DiskLatency struct {
 
 // RoundTrip is the recent duration of a Ping to a node.
 type RoundTrip struct {
-	Node string
+	Node string `wire:"ashlar.NameMax"`
 	Time time.Duration
 }
 
 // ReportLatency is a chunkserver's periodic report on its disks and links; not logged.
 // Answer: PingTargets.
+//
+//wire:message 150
 type ReportLatency struct {
 	Session ashlar.SessionID
-	Disks   []DiskLatency
-	Links   []RoundTrip
-}
-
-// Kind implements Message.
-func (*ReportLatency) Kind() Kind { return kindReportLatency }
-
-// Fields implements Message.
-func (m *ReportLatency) Fields(c *Codec) {
-	U64(c, &m.Session)
-	List(c, &m.Disks, DisksMax, func(c *Codec, d *DiskLatency) {
-		U32(c, &d.Disk)
-		Bool(c, &d.Rotational)
-		I64(c, &d.Sync)
-		I64(c, &d.Read)
-		U64(c, &d.Load)
-	})
-	List(c, &m.Links, PingTargetsMax, func(c *Codec, r *RoundTrip) {
-		Text(c, &r.Node, ashlar.NameMax)
-		I64(c, &r.Time)
-	})
+	Disks   []DiskLatency `wire:"DisksMax"`
+	Links   []RoundTrip   `wire:"PingTargetsMax"`
 }
 
 // PingTarget is a node to ping.
-type PingTarget struct{ Node, Addr string }
-
-// PingTargets lists the nodes that a chunkserver pings until its next report.
-type PingTargets struct {
-	Targets []PingTarget
+type PingTarget struct {
+	Node string `wire:"ashlar.NameMax"`
+	Addr string `wire:"textMax"`
 }
 
-// Kind implements Message.
-func (*PingTargets) Kind() Kind { return kindPingTargets }
-
-// Fields implements Message.
-func (m *PingTargets) Fields(c *Codec) {
-	List(c, &m.Targets, PingTargetsMax, func(c *Codec, t *PingTarget) {
-		Text(c, &t.Node, ashlar.NameMax)
-		Text(c, &t.Addr, textMax)
-	})
+// PingTargets lists the nodes that a chunkserver pings until its next report.
+//
+//wire:message 151
+type PingTargets struct {
+	Targets []PingTarget `wire:"PingTargetsMax"`
 }
 
 // Ping measures a round trip. Answer: Empty from a chunkserver, and the error Unsupported
 // from any other node or an earlier release. Both complete the round trip.
+//
+//wire:message 152
 type Ping struct{}
-
-// Kind implements Message.
-func (*Ping) Kind() Kind { return kindPing }
-
-// Fields implements Message.
-func (*Ping) Fields(*Codec) {}

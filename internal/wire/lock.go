@@ -2,43 +2,13 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const (
-	kindSetLock       Kind = 208
-	kindLockReply     Kind = 209
-	kindWaitLock      Kind = 210
-	kindTestLock      Kind = 211
-	kindTestLockReply Kind = 212
-	kindSetName       Kind = 213
-	kindNameReply     Kind = 214
-	kindWaitName      Kind = 215
-	kindWatchName     Kind = 216
-	kindWatchNameRep  Kind = 217
-	kindListLocks     Kind = 218
-	kindListLocksRep  Kind = 219
-)
-
-var (
-	_ = registerChange[SetLock]()
-	_ = register[LockReply]()
-	_ = register[WaitLock]()
-	_ = register[TestLock]()
-	_ = register[TestLockReply]()
-	_ = registerChange[SetName]()
-	_ = register[NameReply]()
-	_ = register[WaitName]()
-	_ = register[WatchName]()
-	_ = register[WatchNameReply]()
-	_ = register[ListLocks]()
-	_ = register[ListLocksReply]()
-)
-
-// codeLock codes a lock and checks it.
+// codeFileLock codes a lock and checks it.
 //
 //	+-------+-------+------+-------+-------+-------+-------+
 //	| inode | class | type | owner | start | end   | pid   |
 //	| u64   | u8    | u8   | u64   | u64   | u64   | u32   |
 //	+-------+-------+------+-------+-------+-------+-------+
-func codeLock(c *Codec, l *Lock) {
+func codeFileLock(c *Codec, l *Lock) {
 	U64(c, &l.Inode)
 	U8(c, &l.Class)
 	U8(c, &l.Type)
@@ -61,31 +31,20 @@ func codeLock(c *Codec, l *Lock) {
 // SetLock sets, changes or, with type Unlocked, clears the lock of a range, at
 // once or not at all. What the owner held of the range is replaced, and what
 // it held beside it stays. Answer: LockReply.
+//
+//wire:message 208 change
 type SetLock struct {
 	Lock Lock
 }
 
-// Kind implements Message.
-func (*SetLock) Kind() Kind { return kindSetLock }
-
-// Fields implements Message.
-func (m *SetLock) Fields(c *Codec) { codeLock(c, &m.Lock) }
-
 // LockReply tells whether a lock was granted; if not, somebody else's is in
 // the way. A grant comes with the file as it is then, as one entry: what others
 // wrote before they let go of the lock is in its version.
+//
+//wire:message 209
 type LockReply struct {
 	Granted bool
-	Entries []Entry
-}
-
-// Kind implements Message.
-func (*LockReply) Kind() Kind { return kindLockReply }
-
-// Fields implements Message.
-func (m *LockReply) Fields(c *Codec) {
-	Bool(c, &m.Granted)
-	List(c, &m.Entries, 1, func(c *Codec, e *Entry) { e.Fields(c) })
+	Entries []Entry `wire:"1"`
 }
 
 // WaitLock is SetLock that waits: it is answered when the lock is granted, with
@@ -100,35 +59,25 @@ func (m *LockReply) Fields(c *Codec) {
 //	+-----+--------+------+
 //
 // IDs of a session rise.
+//
+//wire:message 210
 type WaitLock struct {
 	ID     uint64
 	Cancel bool
 	Lock   Lock
 }
 
-// Kind implements Message.
-func (*WaitLock) Kind() Kind { return kindWaitLock }
-
-// Fields implements Message.
-func (m *WaitLock) Fields(c *Codec) {
-	U64(c, &m.ID)
-	Bool(c, &m.Cancel)
-	codeLock(c, &m.Lock)
-}
-
 // TestLock asks what keeps a lock from being granted. Answer: TestLockReply.
+//
+//wire:message 211
 type TestLock struct {
 	Lock Lock
 }
 
-// Kind implements Message.
-func (*TestLock) Kind() Kind { return kindTestLock }
-
-// Fields implements Message.
-func (m *TestLock) Fields(c *Codec) { codeLock(c, &m.Lock) }
-
 // TestLockReply is the first lock in the way, if any: whose it is by session,
 // and by the name that the session gave itself.
+//
+//wire:message 212
 type TestLockReply struct {
 	Found   bool
 	Lock    Lock
@@ -136,10 +85,6 @@ type TestLockReply struct {
 	Client  string
 }
 
-// Kind implements Message.
-func (*TestLockReply) Kind() Kind { return kindTestLockReply }
-
-// Fields implements Message.
 func (m *TestLockReply) Fields(c *Codec) {
 	Bool(c, &m.Found)
 	U64(c, &m.Lock.Inode)

@@ -21,27 +21,17 @@ const (
 //
 // Holder tells the holders of one session apart. SetValue writes the value
 // block; only who holds the lock in PW or EX and asks for no more may.
+//
+//wire:message 213 change
 type SetName struct {
-	Name     string
+	Name     string `wire:"LockNameMax"`
 	Holder   uint64
 	Mode     LockMode
 	SetValue bool
-	Value    []byte
+	Value    []byte `wire:"LockValueMax"`
 }
 
-// Kind implements Message.
-func (*SetName) Kind() Kind { return kindSetName }
-
-// Fields implements Message.
-func (m *SetName) Fields(c *Codec) {
-	Text(c, &m.Name, LockNameMax)
-	U64(c, &m.Holder)
-	codeMode(c, &m.Mode)
-	Bool(c, &m.SetValue)
-	Blob(c, &m.Value, LockValueMax)
-}
-
-func codeMode(c *Codec, m *LockMode) {
+func codeLockMode(c *Codec, m *LockMode) {
 	U8(c, m)
 	if c.reading && c.err == nil && *m > EX {
 		c.Fail("unknown lock mode %d", *m)
@@ -51,92 +41,54 @@ func codeMode(c *Codec, m *LockMode) {
 // NameReply is the mode that the holder has now, which without Granted is the
 // one it had before, and the value block. The value is not valid if somebody
 // was lost who held the lock in PW or EX and may have been about to write it.
+//
+//wire:message 214
 type NameReply struct {
 	Granted bool
 	Mode    LockMode
 	Valid   bool
-	Value   []byte
-}
-
-// Kind implements Message.
-func (*NameReply) Kind() Kind { return kindNameReply }
-
-// Fields implements Message.
-func (m *NameReply) Fields(c *Codec) {
-	Bool(c, &m.Granted)
-	codeMode(c, &m.Mode)
-	Bool(c, &m.Valid)
-	Blob(c, &m.Value, LockValueMax)
+	Value   []byte `wire:"LockValueMax"`
 }
 
 // WaitName is SetName that waits, as WaitLock is for SetLock.
+//
+//wire:message 215
 type WaitName struct {
 	ID     uint64
 	Cancel bool
 	Want   SetName
 }
 
-// Kind implements Message.
-func (*WaitName) Kind() Kind { return kindWaitName }
-
-// Fields implements Message.
-func (m *WaitName) Fields(c *Codec) {
-	U64(c, &m.ID)
-	Bool(c, &m.Cancel)
-	m.Want.Fields(c)
-}
-
 // WatchName is answered when the holder's lock keeps somebody waiting, or is
 // held no more. Answer: WatchNameReply.
+//
+//wire:message 216
 type WatchName struct {
-	Name   string
+	Name   string `wire:"LockNameMax"`
 	Holder uint64
-}
-
-// Kind implements Message.
-func (*WatchName) Kind() Kind { return kindWatchName }
-
-// Fields implements Message.
-func (m *WatchName) Fields(c *Codec) {
-	Text(c, &m.Name, LockNameMax)
-	U64(c, &m.Holder)
 }
 
 // WatchNameReply is the mode that the lock is held in, and the one that
 // somebody waits for.
+//
+//wire:message 217
 type WatchNameReply struct {
 	Held   LockMode
 	Wanted LockMode
 }
 
-// Kind implements Message.
-func (*WatchNameReply) Kind() Kind { return kindWatchNameRep }
-
-// Fields implements Message.
-func (m *WatchNameReply) Fields(c *Codec) {
-	codeMode(c, &m.Held)
-	codeMode(c, &m.Wanted)
-}
-
 // ListLocks asks for locks, named ones first, and who waits for each. After is
 // the Next of the page before. Answer: ListLocksReply.
+//
+//wire:message 218
 type ListLocks struct {
-	After []byte
+	After []byte `wire:"textMax"`
 	Limit uint32
-}
-
-// Kind implements Message.
-func (*ListLocks) Kind() Kind { return kindListLocks }
-
-// Fields implements Message.
-func (m *ListLocks) Fields(c *Codec) {
-	Blob(c, &m.After, textMax)
-	U32(c, &m.Limit)
 }
 
 func codeLockStatus(c *Codec, s *LockStatus) {
 	Text(c, &s.Name, LockNameMax)
-	codeMode(c, &s.Mode)
+	codeLockMode(c, &s.Mode)
 	Blob(c, &s.Value, LockValueMax)
 	Bool(c, &s.Valid)
 	Text(c, &s.Path, HintMax)
@@ -155,16 +107,9 @@ func codeLockStatus(c *Codec, s *LockStatus) {
 }
 
 // ListLocksReply is a page of locks; Next is nil on the last.
+//
+//wire:message 219
 type ListLocksReply struct {
-	Locks []LockStatus
-	Next  []byte
-}
-
-// Kind implements Message.
-func (*ListLocksReply) Kind() Kind { return kindListLocksRep }
-
-// Fields implements Message.
-func (m *ListLocksReply) Fields(c *Codec) {
-	List(c, &m.Locks, locksMax, codeLockStatus)
-	Blob(c, &m.Next, textMax)
+	Locks []LockStatus `wire:"locksMax"`
+	Next  []byte       `wire:"textMax"`
 }

@@ -17,8 +17,8 @@ type LockRange struct {
 // that touch differ in type or process.
 type LockRanges []LockRange
 
-// CodeLockRanges codes ranges and checks them.
-func CodeLockRanges(c *Codec, l *LockRanges) {
+// Fields codes ranges and checks them.
+func (l *LockRanges) Fields(c *Codec) {
 	List(c, (*[]LockRange)(l), LockRangesMax, func(c *Codec, e *LockRange) {
 		U64(c, &e.Start)
 		U64(c, &e.End)

@@ -2,28 +2,16 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const kindReclaimLocks Kind = 223
-
-var _ = registerChange[ReclaimLocks]()
-
 // ReclaimLocks asks for the locks of a file that the client held in the expired session From. All
 // are granted if no lock of the file was granted since that session's locks were released;
 // otherwise none is. With an empty Held it only asks that question. The error is Busy until they
 // are released. Answer: LockReply, without an entry. Masters of 2b1f72a do not know it.
+//
+//wire:message 223 change
 type ReclaimLocks struct {
 	Inode ashlar.Inode
 	From  ashlar.SessionID
-	Held  []OwnerLocks
-}
-
-// Kind implements Message.
-func (*ReclaimLocks) Kind() Kind { return kindReclaimLocks }
-
-// Fields implements Message.
-func (m *ReclaimLocks) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	U64(c, &m.From)
-	List(c, &m.Held, DelegatedMax, ownerLocks)
+	Held  []OwnerLocks `wire:"DelegatedMax"`
 }
 
 // Exclusive reports whether any of the locks is exclusive.

@@ -3,35 +3,6 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 // Messages of the log archive, since 0.12.0. docs/internals/protocol/backup.md describes their use.
-const (
-	kindAppendLog         Kind = 1150
-	kindLogState          Kind = 1151
-	kindListLogs          Kind = 1152
-	kindLogList           Kind = 1153
-	kindReadLog           Kind = 1154
-	kindLogBatch          Kind = 1155
-	kindTrimLogs          Kind = 1156
-	kindExchangePositions Kind = 1157
-	kindLeaderPositions   Kind = 1158
-	kindGetContentEnd     Kind = 1159
-	kindContentEnd        Kind = 1160
-	kindReleaseCleanup    Kind = 1161
-)
-
-var (
-	_ = register[AppendLog]()
-	_ = register[LogState]()
-	_ = register[ListLogs]()
-	_ = register[LogList]()
-	_ = register[ReadLog]()
-	_ = register[LogBatch]()
-	_ = register[TrimLogs]()
-	_ = register[ExchangePositions]()
-	_ = register[LeaderPositions]()
-	_ = register[GetContentEnd]()
-	_ = register[ContentEnd]()
-	_ = register[ReleaseCleanup]()
-)
 
 // Limits of these messages.
 const (
@@ -42,7 +13,7 @@ const (
 // LogEntry is an entry of the masters' log. Data is empty if the entry changes no metadata.
 type LogEntry struct {
 	Term uint64
-	Data []byte
+	Data []byte `wire:"BodyMax"`
 }
 
 // LogRange names the entries from First to Last.
@@ -60,11 +31,13 @@ func (r LogRange) Contains(h ashlar.History, index uint64) bool {
 type DiskLog struct {
 	UUID     UUID
 	Required Position   // the newest LeaderPositions.Required that the disk has recorded
-	Ranges   []LogRange // oldest first
+	Ranges   []LogRange `wire:"LogRangesMax"` // oldest first
 }
 
 // AppendLog durably adds entries to the archive on a disk. The disk ignores a batch that is empty, or
 // whose first entry is not newer than its archive. Answer: LogState.
+//
+//wire:message 1150
 type AppendLog struct {
 	Disk    UUID
 	History ashlar.History
@@ -73,19 +46,9 @@ type AppendLog struct {
 	Batch   LogBatch
 }
 
-// Kind implements Message.
-func (*AppendLog) Kind() Kind { return kindAppendLog }
-
-// Fields implements Message.
-func (m *AppendLog) Fields(c *Codec) {
-	Fixed(c, m.Disk[:])
-	U32(c, &m.History)
-	CodePosition(c, &m.Leader)
-	U64(c, &m.Backup)
-	m.Batch.Fields(c)
-}
-
 // LogState describes the archive on a disk after an AppendLog.
+//
+//wire:message 1151
 type LogState struct {
 	First, Last uint64 // the newest range without a gap; both are 0 if there is none
 	Bytes       uint64 // of all segments
@@ -93,83 +56,35 @@ type LogState struct {
 	Crowded bool
 }
 
-// Kind implements Message.
-func (*LogState) Kind() Kind { return kindLogState }
-
-// Fields implements Message.
-func (m *LogState) Fields(c *Codec) {
-	U64(c, &m.First)
-	U64(c, &m.Last)
-	U64(c, &m.Bytes)
-	Bool(c, &m.Crowded)
-}
-
 // ListLogs asks a chunkserver for the archives on its working disks. Answer: LogList.
+//
+//wire:message 1152
 type ListLogs struct{}
 
-// Kind implements Message.
-func (*ListLogs) Kind() Kind { return kindListLogs }
-
-// Fields implements Message.
-func (*ListLogs) Fields(*Codec) {}
-
 // LogList describes the archives of a chunkserver.
+//
+//wire:message 1153
 type LogList struct {
-	Disks []DiskLog
-}
-
-// Kind implements Message.
-func (*LogList) Kind() Kind { return kindLogList }
-
-// Fields implements Message.
-func (m *LogList) Fields(c *Codec) {
-	List(c, &m.Disks, DisksMax, func(c *Codec, d *DiskLog) {
-		Fixed(c, d.UUID[:])
-		CodePosition(c, &d.Required)
-		List(c, &d.Ranges, LogRangesMax, func(c *Codec, r *LogRange) {
-			U32(c, &r.History)
-			U64(c, &r.First)
-			U64(c, &r.Last)
-		})
-	})
+	Disks []DiskLog `wire:"DisksMax"`
 }
 
 // ReadLog reads archived entries, beginning with the entry From. Answer: LogBatch.
+//
+//wire:message 1154
 type ReadLog struct {
 	Disk    UUID
 	History ashlar.History
 	From    uint64
 }
 
-// Kind implements Message.
-func (*ReadLog) Kind() Kind { return kindReadLog }
-
-// Fields implements Message.
-func (m *ReadLog) Fields(c *Codec) {
-	Fixed(c, m.Disk[:])
-	U32(c, &m.History)
-	U64(c, &m.From)
-}
-
 // LogBatch is a sequence of committed entries of the masters' log.
+//
+//wire:message 1155
 type LogBatch struct {
 	First uint64 // the index of the first entry
 	// Time is a cluster time at which the log had no entry after the batch, or 0.
 	Time    int64
-	Entries []LogEntry
-}
-
-// Kind implements Message.
-func (*LogBatch) Kind() Kind { return kindLogBatch }
-
-// Fields implements Message.
-func (m *LogBatch) Fields(c *Codec) {
-	U64(c, &m.First)
-	I64(c, &m.Time)
-	List(c, &m.Entries, logEntriesMax, func(c *Codec, e *LogEntry) {
-		U64(c, &e.Term)
-		Blob(c, &e.Data, BodyMax)
-	})
+	Entries []LogEntry `wire:"logEntriesMax"`
 }
 
 // Next returns the index after the last entry.
@@ -177,29 +92,23 @@ func (m *LogBatch) Next() uint64 { return m.First + uint64(len(m.Entries)) }
 
 // TrimLogs lets a chunkserver remove the archived entries that the oldest backup contains, and those
 // of earlier histories. Answer: Empty.
+//
+//wire:message 1156
 type TrimLogs struct {
 	History ashlar.History
 	Index   uint64
 }
 
-// Kind implements Message.
-func (*TrimLogs) Kind() Kind { return kindTrimLogs }
-
-// Fields implements Message.
-func (m *TrimLogs) Fields(c *Codec) {
-	U32(c, &m.History)
-	U64(c, &m.Index)
-}
-
 // ExchangePositions is CheckPositions with a longer answer: LeaderPositions.
+//
+//wire:message 1157
 type ExchangePositions struct {
 	DiskPositions
 }
 
-// Kind implements Message.
-func (*ExchangePositions) Kind() Kind { return kindExchangePositions }
-
 // LeaderPositions has the positions that a disk records.
+//
+//wire:message 1158
 type LeaderPositions struct {
 	Current Position
 	// Required includes the decision for every freeze, truncation, merge and deletion that the leader
@@ -209,54 +118,24 @@ type LeaderPositions struct {
 	Unarchived bool
 }
 
-// Kind implements Message.
-func (*LeaderPositions) Kind() Kind { return kindLeaderPositions }
-
-// Fields implements Message.
-func (m *LeaderPositions) Fields(c *Codec) {
-	CodePosition(c, &m.Current)
-	CodePosition(c, &m.Required)
-	Bool(c, &m.Unarchived)
-}
-
 // GetContentEnd asks where the last byte of a chunk is that is not zero. Answer: ContentEnd.
+//
+//wire:message 1159
 type GetContentEnd struct {
 	Disk  UUID
 	Group ashlar.PGID
 	Chunk ChunkKey
 }
 
-// Kind implements Message.
-func (*GetContentEnd) Kind() Kind { return kindGetContentEnd }
-
-// Fields implements Message.
-func (m *GetContentEnd) Fields(c *Codec) {
-	Fixed(c, m.Disk[:])
-	U32(c, &m.Group)
-	U64(c, &m.Chunk.Layer)
-	U32(c, &m.Chunk.Index)
-}
-
 // ContentEnd describes a chunk. Both fields are 0 if the chunk is unreadable.
+//
+//wire:message 1160
 type ContentEnd struct {
 	End      uint32 // the offset after that byte
 	Modified int64  // see ChunkSummary
 }
 
-// Kind implements Message.
-func (*ContentEnd) Kind() Kind { return kindContentEnd }
-
-// Fields implements Message.
-func (m *ContentEnd) Fields(c *Codec) {
-	U32(c, &m.End)
-	I64(c, &m.Modified)
-}
-
 // ReleaseCleanup ends the hold that an inexact restore has put on deletions and merges. Answer: Empty.
+//
+//wire:message 1161
 type ReleaseCleanup struct{}
-
-// Kind implements Message.
-func (*ReleaseCleanup) Kind() Kind { return kindReleaseCleanup }
-
-// Fields implements Message.
-func (*ReleaseCleanup) Fields(*Codec) {}

@@ -3,21 +3,10 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 // The messages of downward merges. See docs/internals/protocol/layers.md.
-const (
-	kindMeasureLayer Kind = 1120
-	kindLayerSize    Kind = 1121
-	kindMergeDown    Kind = 1122
-	kindSetHidden    Kind = 1123
-)
-
-var (
-	_ = register[MeasureLayer]()
-	_ = register[LayerSize]()
-	_ = register[MergeDown]()
-	_ = register[SetHidden]()
-)
 
 // MeasureLayer asks a primary for the size of a layer, according to its catalog. Answer: LayerSize.
+//
+//wire:message 1120
 type MeasureLayer struct {
 	Group ashlar.PGID
 	Epoch ashlar.Epoch
@@ -26,19 +15,9 @@ type MeasureLayer struct {
 	Limit uint64 // the count stops at this Cost
 }
 
-// Kind implements Message.
-func (*MeasureLayer) Kind() Kind { return kindMeasureLayer }
-
-// Fields implements Message.
-func (m *MeasureLayer) Fields(c *Codec) {
-	U32(c, &m.Group)
-	U64(c, &m.Epoch)
-	U64(c, &m.Term)
-	U64(c, &m.Layer)
-	U64(c, &m.Limit)
-}
-
 // LayerSize describes a layer, without the layers below it.
+//
+//wire:message 1121
 type LayerSize struct {
 	// Cost estimates the work of moving the layer, in bytes.
 	Cost uint64
@@ -48,17 +27,6 @@ type LayerSize struct {
 	HidesChunks bool
 	// Tombstone says that the layer has GenerationMerged.
 	Tombstone bool
-}
-
-// Kind implements Message.
-func (*LayerSize) Kind() Kind { return kindLayerSize }
-
-// Fields implements Message.
-func (m *LayerSize) Fields(c *Codec) {
-	U64(c, &m.Cost)
-	U64(c, &m.Coverage)
-	Bool(c, &m.HidesChunks)
-	Bool(c, &m.Tombstone)
 }
 
 // LayerOffset is a position in a layer: a chunk index and an offset in that chunk.
@@ -92,6 +60,8 @@ const (
 // MergeDown merges the frozen layer Upper into Lower, whose only child it is. The leader repeats it
 // with From set to the last answer (MergeReply), and starts from 0 in a new epoch. The primary sends
 // each Step to the other replicas, with Disk set. Answer then: Empty.
+//
+//wire:message 1122
 type MergeDown struct {
 	Disk         ashlar.DiskID
 	Group        ashlar.PGID
@@ -105,36 +75,11 @@ type MergeDown struct {
 	Gen      ashlar.Generation // that StepTrim gives to Lower
 }
 
-// Kind implements Message.
-func (*MergeDown) Kind() Kind { return kindMergeDown }
-
-// Fields implements Message.
-func (m *MergeDown) Fields(c *Codec) {
-	U32(c, &m.Disk)
-	U32(c, &m.Group)
-	U64(c, &m.Epoch)
-	U64(c, &m.Term)
-	U64(c, &m.Lower)
-	U64(c, &m.Upper)
-	Bool(c, &m.Prune)
-	U8(c, &m.Step)
-	U64(c, &m.From)
-	U64(c, &m.To)
-	U64(c, &m.Gen)
-}
-
 // SetHidden gives a syncing replica the primary's Stacked.Hidden. Unlike Catchup, it
 // can raise that index. Answer: Empty.
+//
+//wire:message 1123
 type SetHidden struct {
 	Attempt
-	Stacks []Stacked
-}
-
-// Kind implements Message.
-func (*SetHidden) Kind() Kind { return kindSetHidden }
-
-// Fields implements Message.
-func (m *SetHidden) Fields(c *Codec) {
-	m.fields(c)
-	List(c, &m.Stacks, GensMax, CodeStacked)
+	Stacks []Stacked `wire:"GensMax"`
 }

@@ -1,16 +1,39 @@
-// Package wire holds every message of Ashlar's own protocol and its encoding,
-// a file per conversation: hello.go (handshake), session.go (clients and
-// servers with the masters), operation.go (changes and reads of the
-// namespace), lock.go and lockname.go (locks), data.go (clients with chunkservers), replica.go (chunkservers
-// among themselves), cluster.go (chunkservers with masters and back),
-// document.go (small versioned records), tenant.go (clients of gateways),
-// holder.go and trust.go (certificates, keys and tokens),
-// admin.go (status and administration), raft.go (masters among themselves).
-// It checks bounds and does nothing else: what a message means is documented
-// at its type and in docs/internals/protocol.
+// Package wire declares the messages of Ashlar's own protocol, and encodes them. The records of the
+// masters' store use the same encoding. The package only checks bounds: the meaning of a message is
+// documented at its type and in docs/internals/protocol. The names of the files begin with the service
+// that receives their messages.
 //
-// A message is a struct with a Fields method that walks its fields with a
-// Codec. The same encoding serves records in the masters' store.
+// # Declaring a message
+//
+// A message is a struct with a directive that gives its kind:
+//
+//	//wire:message 2000 change
+//	type RenameThing struct {
+//		ID    uint64
+//		Names []string `wire:"16,ashlar.NameMax"`
+//		Force bool     `wire:"optional"`
+//	}
+//
+// The word "change" marks the body of an [Operation] that changes the metadata. Run
+// `go generate ./internal/wire` to write the methods of [Message], and `go test ./internal/wire -update`
+// to record the encoding.
+//
+// Fields are encoded in the order of their declaration. The tag of a string or slice is its maximum
+// length, followed by that of its elements. The tag "-" omits a field. The structs in a message get
+// their Fields method too. The directive //wire:struct generates it for a struct that no message contains.
+//
+// If an encoding needs a condition or a check, write the Fields method by hand. For a type T of another
+// package, write a function codeT or CodeT.
+//
+// # Extending a message
+//
+// Give a new message the next free kind from 2000 on. These messages are extensible, and so is a struct
+// with the directive //wire:extensible. Their encoding begins with its length, so a later release can
+// append fields whose tags begin with "optional". A receiver skips the fields that it does not know, and
+// leaves those that it does not get at zero. A field that must not be ignored needs a [Capability].
+//
+// The messages below 2000 have a fixed layout. Do not use extensible types in stored records, because
+// a node that rewrites a record would drop its unknown fields.
 //
 // # Frames
 //
@@ -30,8 +53,11 @@
 // be answered in any order.
 package wire
 
+//go:generate go run ./wiregen
+
 import (
-	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -90,40 +116,24 @@ func Decode(b []byte, m Message) error {
 	return c.Finish()
 }
 
-var factories = map[Kind]func() Message{}
-
-// register makes a kind decodable by New. It is called from the variable
-// block of each file with the request and its response.
-func register[T any, P interface {
-	*T
-	Message
-}]() bool {
-	k := P(new(T)).Kind()
-	if factories[k] != nil {
-		panic(fmt.Sprintf("wire: kind %d registered twice", k))
-	}
-	factories[k] = func() Message { return P(new(T)) }
-	return true
+// description is a row of the generated table of messages.
+type description struct {
+	new    func() Message
+	change bool
 }
 
-// New returns an empty message of a kind, nil if there is none.
+// New returns an empty message of a kind, or nil if the kind is unknown.
 func New(k Kind) Message {
-	if f := factories[k]; f != nil {
-		return f()
+	if d, ok := messages[k]; ok {
+		return d.new()
 	}
 	return nil
 }
 
-// Kinds returns every kind that New knows, in no order; for tests.
-func Kinds() []Kind {
-	out := make([]Kind, 0, len(factories))
-	for k := range factories {
-		out = append(out, k)
-	}
-	return out
-}
+// Kinds returns the kinds of all messages in ascending order.
+func Kinds() []Kind { return slices.Sorted(maps.Keys(messages)) }
 
-// Any codes a message of any registered kind: its kind, then its fields.
+// Any codes a message of any kind: its kind, then its fields.
 func Any(c *Codec, m *Message) {
 	var k Kind
 	if !c.reading {
@@ -138,7 +148,7 @@ func Any(c *Codec, m *Message) {
 		if c.err != nil {
 			return
 		}
-		if k == kindOperation { // it holds an Any itself: no recursion
+		if k == new(Operation).Kind() { // it holds an Any itself: no recursion
 			c.Fail("an operation cannot be embedded in another message")
 			return
 		}
@@ -151,45 +161,19 @@ func Any(c *Codec, m *Message) {
 }
 
 // ErrorMessage is the body of a response with FlagError.
+//
+//wire:message 1
 type ErrorMessage struct {
 	What    ashlar.Kind
-	Op      string
-	Subject string
-	Detail  string
+	Op      string `wire:"textMax"`
+	Subject string `wire:"textMax+ashlar.PathMax"`
+	Detail  string `wire:"4*textMax"`
 	// Leader is, for ashlar.NotLeader, the address of the leader if known.
-	Leader string
+	Leader string `wire:"textMax"`
 }
-
-const kindError Kind = 1
-
-var _ = register[ErrorMessage]()
 
 // textMax bounds the strings of an ErrorMessage and free text elsewhere.
 const textMax = 4096
-
-// Kind implements Message.
-func (*ErrorMessage) Kind() Kind { return kindError }
-
-// Fields implements Message.
-func (m *ErrorMessage) Fields(c *Codec) {
-	U16(c, &m.What)
-	Text(c, &m.Op, textMax)
-	Text(c, &m.Subject, textMax+ashlar.PathMax)
-	Text(c, &m.Detail, 4*textMax)
-	Text(c, &m.Leader, textMax)
-}
-
-// changes has the kinds that registerChange has registered.
-var changes = map[Kind]bool{}
-
-// registerChange is register for the body of an [Operation] that changes the metadata.
-func registerChange[T any, P interface {
-	*T
-	Message
-}]() bool {
-	changes[P(new(T)).Kind()] = true
-	return register[T, P]()
-}
 
 // Changes reports whether the body of an operation changes the metadata, and therefore needs a sequence
 // number. Opening and releasing a file change only the leader's memory, so they can be repeated.
@@ -197,5 +181,5 @@ func Changes(m Message) bool {
 	if open, ok := m.(*Open); ok {
 		return open.Truncate
 	}
-	return m != nil && changes[m.Kind()]
+	return m != nil && messages[m.Kind()].change
 }

@@ -2,78 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const (
-	kindOperation    Kind = 32
-	kindEntry        Kind = 33
-	kindLookup       Kind = 34
-	kindGetAttr      Kind = 35
-	kindSetAttr      Kind = 36
-	kindMake         Kind = 37
-	kindLink         Kind = 38
-	kindRemove       Kind = 39
-	kindRename       Kind = 40
-	kindReadlink     Kind = 41
-	kindReadlinkRep  Kind = 42
-	kindReaddir      Kind = 43
-	kindReaddirReply Kind = 44
-	kindOpen         Kind = 45
-	kindRelease      Kind = 46
-	kindGetXattr     Kind = 47
-	kindXattrReply   Kind = 48
-	kindSetXattr     Kind = 49
-	kindListXattr    Kind = 50
-	kindListXattrRep Kind = 51
-	kindRemoveXattr  Kind = 52
-	kindStatFS       Kind = 53
-	kindStatFSReply  Kind = 54
-	kindReserve      Kind = 55
-	kindReserveReply Kind = 56
-	kindCommit       Kind = 57
-	kindGrow         Kind = 58
-	kindAccess       Kind = 59
-	kindFindVolume   Kind = 60
-	kindVolumeReply  Kind = 61
-	kindGetGroups    Kind = 62
-	kindGroupsReply  Kind = 63
-	kindAccessed     Kind = 68
-)
-
-var (
-	_ = register[Operation]()
-	_ = register[Entry]()
-	_ = register[Lookup]()
-	_ = register[GetAttr]()
-	_ = registerChange[SetAttr]()
-	_ = registerChange[Make]()
-	_ = registerChange[Link]()
-	_ = registerChange[Remove]()
-	_ = registerChange[Rename]()
-	_ = register[Readlink]()
-	_ = register[ReadlinkReply]()
-	_ = register[Readdir]()
-	_ = register[ReaddirReply]()
-	_ = register[Open]()
-	_ = register[Release]()
-	_ = register[GetXattr]()
-	_ = register[XattrReply]()
-	_ = registerChange[SetXattr]()
-	_ = register[ListXattr]()
-	_ = register[ListXattrReply]()
-	_ = registerChange[RemoveXattr]()
-	_ = register[StatFS]()
-	_ = register[StatFSReply]()
-	_ = registerChange[Reserve]()
-	_ = register[ReserveReply]()
-	_ = registerChange[Commit]()
-	_ = registerChange[Grow]()
-	_ = register[Access]()
-	_ = register[FindVolume]()
-	_ = register[VolumeReply]()
-	_ = register[GetGroups]()
-	_ = register[GroupsReply]()
-	_ = registerChange[Accessed]()
-)
-
 // Limits of lists in this conversation. nameMax is above ashlar.NameMax so
 // that a name too long is refused with its own error by the masters.
 const (
@@ -91,6 +19,8 @@ const (
 // with the reply that its body documents. Seq is zero for reads; for changes
 // it rises by one, and stays the same when the operation is retried (I-3).
 // Lowest is the lowest sequence the session still waits for.
+//
+//wire:message 32
 type Operation struct {
 	Session    ashlar.SessionID
 	Generation uint64 // of the connection
@@ -112,10 +42,6 @@ type Operation struct {
 	Client ashlar.Incarnation
 }
 
-// Kind implements Message.
-func (*Operation) Kind() Kind { return kindOperation }
-
-// Fields implements Message.
 func (m *Operation) Fields(c *Codec) {
 	U64(c, &m.Session)
 	U64(c, &m.Generation)
@@ -224,34 +150,29 @@ type Object struct {
 	Layer  ashlar.LayerID
 	Gen    ashlar.Generation
 	Layout ashlar.Layout
-	Grant  Grant
-}
-
-// CodeObject codes an object.
-func CodeObject(c *Codec, o *Object) {
-	U64(c, &o.Layer)
-	U64(c, &o.Gen)
-	CodeLayout(c, &o.Layout)
+	Grant  Grant `wire:"-"`
 }
 
 // Entry answers every operation that yields an inode. Created tells for Make
 // and Open whether it was made just now. Object is set for regular files.
+//
+//wire:message 33
 type Entry struct {
 	Attr    ashlar.Attr
 	Created bool
 	Object  Object
 	// Hint is the file's present "volume:/path", at most HintMax bytes from its
 	// end; only in answers to what begins writing (Make, Open, Grow).
-	Hint string
+	Hint string `wire:"HintMax"`
 	// Lease is what the session holds of the inode from now on, at least; none
 	// also while it is being recalled.
 	Lease LeaseMode
-	// Also is the attributes of the other inodes that were changed, or of the
-	// directory that a Lookup was made in.
-	Also []Leased
 	// Unsettled says that a change of the inode is under way, for which the
 	// leader gives no lease.
 	Unsettled bool
+	// Also is the attributes of the other inodes that were changed, or of the
+	// directory that a Lookup was made in.
+	Also []Leased `wire:"alsoMax"`
 }
 
 // Leased is the attributes of an inode, and a lease as in Entry.
@@ -266,20 +187,3 @@ const alsoMax = 4
 
 // HintMax is how much of a path goes into a hint, in bytes.
 const HintMax = 1016
-
-// Kind implements Message.
-func (*Entry) Kind() Kind { return kindEntry }
-
-// Fields implements Message.
-func (m *Entry) Fields(c *Codec) {
-	CodeAttr(c, &m.Attr)
-	Bool(c, &m.Created)
-	CodeObject(c, &m.Object)
-	Text(c, &m.Hint, HintMax)
-	leaseMode(c, &m.Lease)
-	Bool(c, &m.Unsettled)
-	List(c, &m.Also, alsoMax, func(c *Codec, l *Leased) {
-		CodeAttr(c, &l.Attr)
-		leaseMode(c, &l.Lease)
-	})
-}

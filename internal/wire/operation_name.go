@@ -7,30 +7,19 @@ import (
 )
 
 // Lookup finds a name in a directory, "." and ".." included. Answer: Entry.
+//
+//wire:message 34
 type Lookup struct {
 	Parent ashlar.Inode
-	Name   string
-}
-
-// Kind implements Message.
-func (*Lookup) Kind() Kind { return kindLookup }
-
-// Fields implements Message.
-func (m *Lookup) Fields(c *Codec) {
-	U64(c, &m.Parent)
-	Text(c, &m.Name, nameMax)
+	Name   string `wire:"nameMax"`
 }
 
 // GetAttr returns the Entry of an inode, also of one unlinked but open.
+//
+//wire:message 35
 type GetAttr struct {
 	Inode ashlar.Inode
 }
-
-// Kind implements Message.
-func (*GetAttr) Kind() Kind { return kindGetAttr }
-
-// Fields implements Message.
-func (m *GetAttr) Fields(c *Codec) { U64(c, &m.Inode) }
 
 // Bits of SetAttr.Valid.
 const (
@@ -51,6 +40,8 @@ const (
 // SetAttr changes attributes. A change of size is answered after every group
 // of the layout has recorded the raised generation and cut (I-10). Answer:
 // Entry.
+//
+//wire:message 36 change
 type SetAttr struct {
 	Inode ashlar.Inode
 	Valid uint32
@@ -63,56 +54,25 @@ type SetAttr struct {
 	Ctime int64
 }
 
-// Kind implements Message.
-func (*SetAttr) Kind() Kind { return kindSetAttr }
-
-// Fields implements Message.
-func (m *SetAttr) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	U32(c, &m.Valid)
-	U16(c, &m.Mode)
-	U32(c, &m.UID)
-	U32(c, &m.GID)
-	U64(c, &m.Size)
-	I64(c, &m.Atime)
-	I64(c, &m.Mtime)
-	I64(c, &m.Ctime)
-}
-
 // Make creates a file, directory, symbolic link or special file. Without
 // Exclusive an existing regular file is returned with Created false. Open
 // also registers it as open by the session. Umask is taken from Mode unless
 // the directory has a default access control list. Unnamed makes a regular
 // file without a name, open, to which Link can give one unless Exclusive.
 // Answer: Entry.
+//
+//wire:message 37 change
 type Make struct {
 	Parent    ashlar.Inode
-	Name      string
+	Name      string `wire:"nameMax"`
 	Type      ashlar.FileType
 	Mode      uint16
 	Rdev      uint32
-	Target    string // of a symbolic link; of a regular file see SetTimes
+	Target    string `wire:"nameMax"` // of a symbolic link; of a regular file see SetTimes
 	Exclusive bool
 	Open      bool
 	Umask     uint16
 	Unnamed   bool
-}
-
-// Kind implements Message.
-func (*Make) Kind() Kind { return kindMake }
-
-// Fields implements Message.
-func (m *Make) Fields(c *Codec) {
-	U64(c, &m.Parent)
-	Text(c, &m.Name, nameMax)
-	U8(c, &m.Type)
-	U16(c, &m.Mode)
-	U32(c, &m.Rdev)
-	Text(c, &m.Target, nameMax)
-	Bool(c, &m.Exclusive)
-	Bool(c, &m.Open)
-	U16(c, &m.Umask)
-	Bool(c, &m.Unnamed)
 }
 
 // SetTimes has a regular file be made with these times in place of now. They stand in Target, which
@@ -131,26 +91,20 @@ func (m *Make) Times() (atime, mtime int64, ok bool) {
 }
 
 // Link gives an inode another name. Answer: Entry.
+//
+//wire:message 38 change
 type Link struct {
 	Inode  ashlar.Inode
 	Parent ashlar.Inode
-	Name   string
-}
-
-// Kind implements Message.
-func (*Link) Kind() Kind { return kindLink }
-
-// Fields implements Message.
-func (m *Link) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	U64(c, &m.Parent)
-	Text(c, &m.Name, nameMax)
+	Name   string `wire:"nameMax"`
 }
 
 // Remove takes a name away: unlink, or rmdir with Dir. Answer: Entry of what
 // the name was, with its new link count. Closed, if set, is what the session
 // believes the name to be: it has not got that open, and gives its lease on it
 // back if this was the last name.
+//
+//wire:message 39 change
 type Remove struct {
 	Parent ashlar.Inode
 	Name   string
@@ -166,10 +120,6 @@ const (
 	removeDeleter       // the field Deleter follows
 )
 
-// Kind implements Message.
-func (*Remove) Kind() Kind { return kindRemove }
-
-// Fields implements Message.
 func (m *Remove) Fields(c *Codec) {
 	U64(c, &m.Parent)
 	Text(c, &m.Name, nameMax)
@@ -206,47 +156,29 @@ const (
 const RenameAcrossQuotas = 1 << 16
 
 // Rename moves a name. Answer: Entry of the inode moved.
+//
+//wire:message 40 change
 type Rename struct {
 	OldParent ashlar.Inode
-	OldName   string
+	OldName   string `wire:"nameMax"`
 	NewParent ashlar.Inode
-	NewName   string
+	NewName   string `wire:"nameMax"`
 	Flags     uint32
 }
 
-// Kind implements Message.
-func (*Rename) Kind() Kind { return kindRename }
-
-// Fields implements Message.
-func (m *Rename) Fields(c *Codec) {
-	U64(c, &m.OldParent)
-	Text(c, &m.OldName, nameMax)
-	U64(c, &m.NewParent)
-	Text(c, &m.NewName, nameMax)
-	U32(c, &m.Flags)
-}
-
 // Readlink reads a symbolic link. Answer: ReadlinkReply.
+//
+//wire:message 41
 type Readlink struct {
 	Inode ashlar.Inode
 }
 
-// Kind implements Message.
-func (*Readlink) Kind() Kind { return kindReadlink }
-
-// Fields implements Message.
-func (m *Readlink) Fields(c *Codec) { U64(c, &m.Inode) }
-
 // ReadlinkReply is the target of a symbolic link.
+//
+//wire:message 42
 type ReadlinkReply struct {
-	Target string
+	Target string `wire:"nameMax"`
 }
-
-// Kind implements Message.
-func (*ReadlinkReply) Kind() Kind { return kindReadlinkRep }
-
-// Fields implements Message.
-func (m *ReadlinkReply) Fields(c *Codec) { Text(c, &m.Target, nameMax) }
 
 // CookieLast as the cookie of a Readdir asks how far the directory goes now: the
 // answer's one entry has no name, and the cookie that was given last. Masters that do
@@ -258,6 +190,8 @@ const CookieLast = 1<<64 - 1
 // and removals do not disturb others. "." and ".." are not listed. Limit is in entries. Plus asks for
 // attributes, and Idle for those only that no other session may be changing: it
 // waits for nobody's leases on what is listed. Answer: ReaddirReply.
+//
+//wire:message 43
 type Readdir struct {
 	Inode  ashlar.Inode
 	Cookie uint64
@@ -266,20 +200,10 @@ type Readdir struct {
 	Idle   bool
 }
 
-// Kind implements Message.
-func (*Readdir) Kind() Kind { return kindReaddir }
-
-// Fields implements Message.
-func (m *Readdir) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	U64(c, &m.Cookie)
-	U32(c, &m.Limit)
-	Bool(c, &m.Plus)
-	Bool(c, &m.Idle)
-}
-
 // ReaddirReply is a run of entries; EOF says that there are no more. Dir is the
 // directory as of then.
+//
+//wire:message 44
 type ReaddirReply struct {
 	Plus    bool
 	EOF     bool
@@ -302,15 +226,11 @@ type DirEntry struct {
 	Unsettled bool
 }
 
-// Kind implements Message.
-func (*ReaddirReply) Kind() Kind { return kindReaddirReply }
-
-// Fields implements Message.
 func (m *ReaddirReply) Fields(c *Codec) {
 	Bool(c, &m.Plus)
 	Bool(c, &m.EOF)
 	CodeAttr(c, &m.Dir.Attr)
-	leaseMode(c, &m.Dir.Lease)
+	m.Dir.Lease.Fields(c)
 	U64(c, &m.Parent)
 	List(c, &m.Entries, ReaddirMax, func(c *Codec, e *DirEntry) {
 		Text(c, &e.Name, nameMax)
@@ -319,8 +239,8 @@ func (m *ReaddirReply) Fields(c *Codec) {
 		U64(c, &e.Cookie)
 		if m.Plus {
 			CodeAttr(c, &e.Attr)
-			CodeObject(c, &e.Object)
-			leaseMode(c, &e.Lease)
+			e.Object.Fields(c)
+			e.Lease.Fields(c)
 			Bool(c, &e.Unsettled)
 		}
 	})
@@ -328,45 +248,27 @@ func (m *ReaddirReply) Fields(c *Codec) {
 
 // Access checks permission for the credential: Mask as access(2), 4 read, 2
 // write, 1 execute. Answer: Empty.
+//
+//wire:message 59
 type Access struct {
 	Inode ashlar.Inode
 	Mask  uint8
 }
 
-// Kind implements Message.
-func (*Access) Kind() Kind { return kindAccess }
-
-// Fields implements Message.
-func (m *Access) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	U8(c, &m.Mask)
-}
-
 // GetXattr reads an extended attribute. Answer: XattrReply.
+//
+//wire:message 47
 type GetXattr struct {
 	Inode ashlar.Inode
-	Name  string
-}
-
-// Kind implements Message.
-func (*GetXattr) Kind() Kind { return kindGetXattr }
-
-// Fields implements Message.
-func (m *GetXattr) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	Text(c, &m.Name, nameMax)
+	Name  string `wire:"nameMax"`
 }
 
 // XattrReply is the value of an extended attribute.
+//
+//wire:message 48
 type XattrReply struct {
-	Value []byte
+	Value []byte `wire:"ashlar.XattrValueMax"`
 }
-
-// Kind implements Message.
-func (*XattrReply) Kind() Kind { return kindXattrReply }
-
-// Fields implements Message.
-func (m *XattrReply) Fields(c *Codec) { Blob(c, &m.Value, ashlar.XattrValueMax) }
 
 // Flags of SetXattr, as setxattr(2) numbers them.
 const (
@@ -378,59 +280,33 @@ const (
 )
 
 // SetXattr sets an extended attribute. Answer: Empty.
+//
+//wire:message 49 change
 type SetXattr struct {
 	Inode ashlar.Inode
-	Name  string
-	Value []byte
+	Name  string `wire:"nameMax"`
+	Value []byte `wire:"2*ashlar.XattrValueMax"` // a value above the limit gets its own error
 	Flags uint32
 }
 
-// Kind implements Message.
-func (*SetXattr) Kind() Kind { return kindSetXattr }
-
-// Fields implements Message.
-func (m *SetXattr) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	Text(c, &m.Name, nameMax)
-	Blob(c, &m.Value, 2*ashlar.XattrValueMax) // too long is refused with its own error
-	U32(c, &m.Flags)
-}
-
 // ListXattr lists the names of extended attributes. Answer: ListXattrReply.
+//
+//wire:message 50
 type ListXattr struct {
 	Inode ashlar.Inode
 }
 
-// Kind implements Message.
-func (*ListXattr) Kind() Kind { return kindListXattr }
-
-// Fields implements Message.
-func (m *ListXattr) Fields(c *Codec) { U64(c, &m.Inode) }
-
 // ListXattrReply names the extended attributes of an inode.
+//
+//wire:message 51
 type ListXattrReply struct {
-	Names []string
-}
-
-// Kind implements Message.
-func (*ListXattrReply) Kind() Kind { return kindListXattrRep }
-
-// Fields implements Message.
-func (m *ListXattrReply) Fields(c *Codec) {
-	List(c, &m.Names, xattrsMax, func(c *Codec, s *string) { Text(c, s, nameMax) })
+	Names []string `wire:"xattrsMax,nameMax"`
 }
 
 // RemoveXattr removes an extended attribute. Answer: Empty.
+//
+//wire:message 52 change
 type RemoveXattr struct {
 	Inode ashlar.Inode
-	Name  string
-}
-
-// Kind implements Message.
-func (*RemoveXattr) Kind() Kind { return kindRemoveXattr }
-
-// Fields implements Message.
-func (m *RemoveXattr) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	Text(c, &m.Name, nameMax)
+	Name  string `wire:"nameMax"`
 }

@@ -18,7 +18,7 @@ type Origin struct {
 	Unit  uint32 // bytes
 	First uint32 // index of the segment's first chunk
 	// Hint is "volume:/path", at most HintMax bytes from its end.
-	Hint string
+	Hint string `wire:"ashlar.PathMax"`
 	// Mtime is the time of the file's last change, nanoseconds since 1970, as
 	// the masters told it and nothing was written to the chunk since; 0 if that
 	// is not known.
@@ -39,47 +39,22 @@ func (o Origin) Restated(n *Origin) Origin {
 	return o
 }
 
-func (o *Origin) fields(c *Codec) {
-	U64(c, &o.Owner)
-	U32(c, &o.UID)
-	U32(c, &o.GID)
-	U16(c, &o.Mode)
-	U8(c, &o.Width)
-	U32(c, &o.Unit)
-	U32(c, &o.First)
-	Text(c, &o.Hint, ashlar.PathMax)
-	I64(c, &o.Mtime)
-}
-
 // Origins asks the leader what chunks of some inodes should note. It is asked
 // by a chunkserver that scrubs. Answer: OriginsReply.
+//
+//wire:message 143
 type Origins struct {
 	Session ashlar.SessionID
-	Inodes  []ashlar.Inode // up to OriginsMax
+	Inodes  []ashlar.Inode `wire:"OriginsMax"` // up to OriginsMax
 }
 
 // OriginsMax is how many inodes one Origins asks about.
 const OriginsMax = 256
 
-// Kind implements Message.
-func (*Origins) Kind() Kind { return kindOrigins }
-
-// Fields implements Message.
-func (m *Origins) Fields(c *Codec) {
-	U64(c, &m.Session)
-	List(c, &m.Inodes, OriginsMax, U64[ashlar.Inode])
-}
-
 // OriginsReply has an Origin for each inode asked about, without where a chunk
 // is in the file; Owner 0 for one that is not there or has no name.
+//
+//wire:message 144
 type OriginsReply struct {
-	Origins []Origin
-}
-
-// Kind implements Message.
-func (*OriginsReply) Kind() Kind { return kindOriginsReply }
-
-// Fields implements Message.
-func (m *OriginsReply) Fields(c *Codec) {
-	List(c, &m.Origins, OriginsMax, func(c *Codec, o *Origin) { o.fields(c) })
+	Origins []Origin `wire:"OriginsMax"`
 }

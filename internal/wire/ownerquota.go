@@ -7,21 +7,6 @@ import (
 )
 
 // The messages of user and group quotas, since 0.13.0.
-const (
-	kindSetOwnerQuota  Kind = 1340
-	kindGetOwnerQuotas Kind = 1341
-	kindOwnerQuotas    Kind = 1342
-	kindGetRoom        Kind = 1343
-	kindRoom           Kind = 1344
-)
-
-var (
-	_ = registerChange[SetOwnerQuota]()
-	_ = register[GetOwnerQuotas]()
-	_ = register[OwnerQuotas]()
-	_ = register[GetRoom]()
-	_ = register[Room]()
-)
 
 // OwnerQuotasMax is the most users and groups that one reply lists.
 const OwnerQuotasMax = 1024
@@ -49,15 +34,11 @@ func (o QuotaOwner) String() string {
 	return fmt.Sprint(o.Type(), " ", o.ID)
 }
 
-func codeQuotaOwner(c *Codec, o *QuotaOwner) {
-	Bool(c, &o.Group)
-	Bool(c, &o.Default)
-	U32(c, &o.ID)
-}
-
 // SetOwnerQuota sets an owner's own limits in a volume. A limit of 0 means unlimited, and overrides
 // the default. QuotaRemove returns the owner to the default, except for the limits that the same
 // request sets. Answer: Empty.
+//
+//wire:message 1340 change
 type SetOwnerQuota struct {
 	Root   ashlar.Inode // of the volume
 	Owner  QuotaOwner
@@ -66,39 +47,21 @@ type SetOwnerQuota struct {
 	Inodes uint64
 }
 
-// Kind implements Message.
-func (*SetOwnerQuota) Kind() Kind { return kindSetOwnerQuota }
-
-// Fields implements Message.
-func (m *SetOwnerQuota) Fields(c *Codec) {
-	U64(c, &m.Root)
-	codeQuotaOwner(c, &m.Owner)
-	U8(c, &m.Set)
-	U64(c, &m.Bytes)
-	U64(c, &m.Inodes)
-}
-
 // GetOwnerQuotas asks for the quotas that limit an inode's user and group. With All, it asks for
 // every owner in the inode's volume, starting at From. Answer: OwnerQuotas.
+//
+//wire:message 1341
 type GetOwnerQuotas struct {
 	Inode ashlar.Inode
 	All   bool
 	From  QuotaOwner
 }
 
-// Kind implements Message.
-func (*GetOwnerQuotas) Kind() Kind { return kindGetOwnerQuotas }
-
-// Fields implements Message.
-func (m *GetOwnerQuotas) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	Bool(c, &m.All)
-	codeQuotaOwner(c, &m.From)
-}
-
 // OwnerQuotas lists users, their default, groups and their default, in this order.
+//
+//wire:message 1342
 type OwnerQuotas struct {
-	List []OwnerQuota
+	List []OwnerQuota `wire:"OwnerQuotasMax"`
 	// Uncounted is the number of existing inodes that the usage does not include yet.
 	Uncounted uint64
 	// More says that the list continues at Next.
@@ -115,52 +78,21 @@ type OwnerQuota struct {
 	Own uint8
 }
 
-// Kind implements Message.
-func (*OwnerQuotas) Kind() Kind { return kindOwnerQuotas }
-
-// Fields implements Message.
-func (m *OwnerQuotas) Fields(c *Codec) {
-	List(c, &m.List, OwnerQuotasMax, func(c *Codec, q *OwnerQuota) {
-		codeQuotaOwner(c, &q.Owner)
-		U64(c, &q.Bytes)
-		U64(c, &q.BytesLimit)
-		U64(c, &q.Inodes)
-		U64(c, &q.InodesLimit)
-		U8(c, &q.Own)
-	})
-	U64(c, &m.Uncounted)
-	Bool(c, &m.More)
-	codeQuotaOwner(c, &m.Next)
-}
-
 // GetRoom asks by how much quotas allow a file to grow. Answer: Room.
+//
+//wire:message 1343
 type GetRoom struct {
 	Inode ashlar.Inode
 }
 
-// Kind implements Message.
-func (*GetRoom) Kind() Kind { return kindGetRoom }
-
-// Fields implements Message.
-func (m *GetRoom) Fields(c *Codec) { U64(c, &m.Inode) }
-
 // Room has the bytes that remain under a file's directory quotas, and under the quotas of its user
 // and its group. Each figure is math.MaxUint64 if there is no limit.
+//
+//wire:message 1344
 type Room struct {
 	Tree, User, Group uint64
 	// ByOwner says that the volume has user or group quotas.
 	ByOwner bool
-}
-
-// Kind implements Message.
-func (*Room) Kind() Kind { return kindRoom }
-
-// Fields implements Message.
-func (m *Room) Fields(c *Codec) {
-	U64(c, &m.Tree)
-	U64(c, &m.User)
-	U64(c, &m.Group)
-	Bool(c, &m.ByOwner)
 }
 
 // OwnerAfter returns the user and the group that an inode has after the change.

@@ -8,19 +8,10 @@ import (
 )
 
 // The messages for the redundancy of pools, since 0.16.0.
-const (
-	kindChangePool         Kind = 1740
-	kindGetInitialReplicas Kind = 1741
-	kindInitialReplicas    Kind = 1742
-)
-
-var (
-	_ = registerChange[ChangePool]()
-	_ = register[GetInitialReplicas]()
-	_ = register[InitialReplicas]()
-)
 
 // ChangePool is SetPool with a check for reduced redundancy. Answer: Empty.
+//
+//wire:message 1740 change
 type ChangePool struct {
 	SetPool
 	// Force allows a change that reduces the redundancy of a pool in use.
@@ -29,35 +20,17 @@ type ChangePool struct {
 	Provisional bool
 }
 
-// Kind implements Message.
-func (*ChangePool) Kind() Kind { return kindChangePool }
-
-// Fields implements Message.
-func (m *ChangePool) Fields(c *Codec) {
-	m.SetPool.Fields(c)
-	Bool(c, &m.Force)
-	Bool(c, &m.Provisional)
-}
-
 // GetInitialReplicas asks a master for the setting pool.replicas of its configuration. Answer: InitialReplicas.
+//
+//wire:message 1741
 type GetInitialReplicas struct{}
 
-// Kind implements Message.
-func (*GetInitialReplicas) Kind() Kind { return kindGetInitialReplicas }
-
-// Fields implements Message.
-func (*GetInitialReplicas) Fields(*Codec) {}
-
 // InitialReplicas answers GetInitialReplicas.
+//
+//wire:message 1742
 type InitialReplicas struct {
 	Replicas uint8 // 0 if the setting is absent
 }
-
-// Kind implements Message.
-func (*InitialReplicas) Kind() Kind { return kindInitialReplicas }
-
-// Fields implements Message.
-func (m *InitialReplicas) Fields(c *Codec) { U8(c, &m.Replicas) }
 
 // With these settings, an acknowledged write is in two failure domains, even while a third is down.
 const (

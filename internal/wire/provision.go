@@ -6,16 +6,6 @@ import (
 )
 
 const (
-	kindCryptTargetSecret Kind = 1450
-	kindGetImageOwner     Kind = 1451
-)
-
-var (
-	_ = register[CryptTargetSecret]()
-	_ = register[GetImageOwner]()
-)
-
-const (
 	// ImageTargetDocuments starts the names of the records image-target/POOL/IMAGE/.
 	ImageTargetDocuments = "image-target/"
 	// PublishedDirectoryDocuments starts the names of the records export-published/VOLUME:/PATH//CLIENT/.
@@ -26,30 +16,20 @@ const (
 
 // CryptTargetSecret has the leader encrypt or decrypt the CHAP secret of an image's target, because a
 // provisioning key lacks the cluster secret. Answer: Secret.
+//
+//wire:message 1450
 type CryptTargetSecret struct {
-	Record  string // the ciphertext is valid only for the record with this name
+	Record  string `wire:"DocumentNameMax"` // the ciphertext is valid only for the record with this name
 	Decrypt bool
-	Text    []byte
-}
-
-// Kind implements Message.
-func (*CryptTargetSecret) Kind() Kind { return kindCryptTargetSecret }
-
-// Fields implements Message.
-func (m *CryptTargetSecret) Fields(c *Codec) {
-	Text(c, &m.Record, DocumentNameMax)
-	Bool(c, &m.Decrypt)
-	Blob(c, &m.Text, targetSecretMax)
+	Text    []byte `wire:"targetSecretMax"`
 }
 
 // GetImageOwner asks for the holder of an image's lock. Answer: ListLocksReply, with at most one lock.
-type GetImageOwner struct{ UUID string }
-
-// Kind implements Message.
-func (*GetImageOwner) Kind() Kind { return kindGetImageOwner }
-
-// Fields implements Message.
-func (m *GetImageOwner) Fields(c *Codec) { Text(c, &m.UUID, LockNameMax) }
+//
+//wire:message 1451
+type GetImageOwner struct {
+	UUID string `wire:"LockNameMax"`
+}
 
 // An image's UUID has 36 characters, of which the last 8 are its tag.
 const (

@@ -4,25 +4,6 @@ import "github.com/ashlarfs/ashlar"
 
 // Messages that detect and repair lost metadata. docs/internals/protocol/recovery.md
 // describes their use. Releases without them answer Unsupported.
-const (
-	kindGetMasterState    Kind = 180
-	kindMasterState       Kind = 181
-	kindRequestCheckpoint Kind = 182
-	kindGetDiskPositions  Kind = 183
-	kindDiskPositions     Kind = 184
-	kindCheckPositions    Kind = 185
-	kindPositionReply     Kind = 186
-)
-
-var (
-	_ = register[GetMasterState]()
-	_ = register[MasterState]()
-	_ = register[RequestCheckpoint]()
-	_ = register[GetDiskPositions]()
-	_ = register[DiskPositions]()
-	_ = register[CheckPositions]()
-	_ = register[PositionReply]()
-)
 
 // Position identifies a committed entry of the masters' log.
 type Position struct {
@@ -38,41 +19,25 @@ func (p Position) After(q Position) bool {
 	return p.Term > q.Term || p.Term == q.Term && p.Index > q.Index
 }
 
-// CodePosition codes a Position.
-func CodePosition(c *Codec, p *Position) {
-	U64(c, &p.Term)
-	U64(c, &p.Index)
-	U64(c, &p.Nonce)
-}
-
 // DiskPosition is the newest Position that a disk has recorded.
 type DiskPosition struct {
 	UUID     UUID
-	Path     string
+	Path     string   `wire:"ashlar.PathMax"`
 	Position Position // zero if the disk has recorded none
 	Used     bool     // the disk held chunks or placement groups when it was opened
 }
 
-func diskPosition(c *Codec, d *DiskPosition) {
-	Fixed(c, d.UUID[:])
-	Text(c, &d.Path, ashlar.PathMax)
-	CodePosition(c, &d.Position)
-	Bool(c, &d.Used)
-}
-
 // GetMasterState asks any master about itself. Answer: MasterState.
+//
+//wire:message 180
 type GetMasterState struct {
-	Name string // of the asking master, "" for a client
+	Name string `wire:"ashlar.NameMax"` // of the asking master, "" for a client
 }
-
-// Kind implements Message.
-func (*GetMasterState) Kind() Kind { return kindGetMasterState }
-
-// Fields implements Message.
-func (m *GetMasterState) Fields(c *Codec) { Text(c, &m.Name, ashlar.NameMax) }
 
 // MasterState describes one master. Member is 0 while the master is not a
 // running member of the group; then only Damaged and Problems are set.
+//
+//wire:message 181
 type MasterState struct {
 	Member              ashlar.MemberID
 	Term                uint64
@@ -88,10 +53,6 @@ type MasterState struct {
 // masterProblemsMax bounds MasterState.Problems.
 const masterProblemsMax = 8
 
-// Kind implements Message.
-func (*MasterState) Kind() Kind { return kindMasterState }
-
-// Fields implements Message.
 func (m *MasterState) Fields(c *Codec) {
 	U64(c, &m.Member)
 	U64(c, &m.Term)
@@ -109,8 +70,10 @@ func (m *MasterState) Fields(c *Codec) {
 
 // RequestCheckpoint asks a master to send a checkpoint to the member Name, as
 // transfer Stream. Answer: Empty, when the transfer has ended.
+//
+//wire:message 182
 type RequestCheckpoint struct {
-	Name     string
+	Name     string `wire:"ashlar.NameMax"`
 	Stream   uint64
 	MinIndex uint64 // an older checkpoint is useless to the member
 	// LostLog says that the member has forgotten votes or entries. Only the
@@ -118,57 +81,30 @@ type RequestCheckpoint struct {
 	LostLog bool
 }
 
-// Kind implements Message.
-func (*RequestCheckpoint) Kind() Kind { return kindRequestCheckpoint }
-
-// Fields implements Message.
-func (m *RequestCheckpoint) Fields(c *Codec) {
-	Text(c, &m.Name, ashlar.NameMax)
-	U64(c, &m.Stream)
-	U64(c, &m.MinIndex)
-	Bool(c, &m.LostLog)
-}
-
 // GetDiskPositions asks a chunkserver for the positions on its disks. Answer:
 // DiskPositions.
+//
+//wire:message 183
 type GetDiskPositions struct{}
 
-// Kind implements Message.
-func (*GetDiskPositions) Kind() Kind { return kindGetDiskPositions }
-
-// Fields implements Message.
-func (*GetDiskPositions) Fields(*Codec) {}
-
 // DiskPositions lists the open disks of a chunkserver.
+//
+//wire:message 184
 type DiskPositions struct {
-	Node  string
-	Disks []DiskPosition
-}
-
-// Kind implements Message.
-func (*DiskPositions) Kind() Kind { return kindDiskPositions }
-
-// Fields implements Message.
-func (m *DiskPositions) Fields(c *Codec) {
-	Text(c, &m.Node, ashlar.NameMax)
-	List(c, &m.Disks, DisksMax, diskPosition)
+	Node  string         `wire:"ashlar.NameMax"`
+	Disks []DiskPosition `wire:"DisksMax"`
 }
 
 // CheckPositions asks the leader whether its history contains the positions on
 // a chunkserver's disks. Answer: PositionReply, or Fenced if it does not.
+//
+//wire:message 185
 type CheckPositions struct{ DiskPositions }
 
-// Kind implements Message.
-func (*CheckPositions) Kind() Kind { return kindCheckPositions }
-
 // PositionReply is the leader's current position.
+//
+//wire:message 186
 type PositionReply struct{ Position Position }
-
-// Kind implements Message.
-func (*PositionReply) Kind() Kind { return kindPositionReply }
-
-// Fields implements Message.
-func (m *PositionReply) Fields(c *Codec) { CodePosition(c, &m.Position) }
 
 // WaitingForNewCluster ends the text of a RiskMasterWaiting from a master that cannot create the cluster yet.
 const WaitingForNewCluster = "its directory is empty, and a new cluster is created only when all its masters respond"

@@ -6,23 +6,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/release"
 )
 
-const (
-	kindGetBuild Kind = 1000
-	kindBuild    Kind = 1001
-	kindActivate Kind = 1002
-
-	kindGetCapability    Kind = 1140
-	kindActiveCapability Kind = 1141
-)
-
-var (
-	_ = register[GetBuild]()
-	_ = register[Build]()
-	_ = register[Activate]()
-	_ = register[GetCapability]()
-	_ = register[ActiveCapability]()
-)
-
 // Capability is a rule or format that works only if every node knows it. Capabilities are ordered:
 // each includes all lower ones. See docs/internals/protocol/capabilities.md.
 type Capability uint8
@@ -58,6 +41,8 @@ func (c Capability) Since() string {
 }
 
 // Build describes a binary. It is zero for a peer that does not announce its release.
+//
+//wire:message 1001
 type Build struct {
 	Major, Minor, Patch uint8
 	Capability          Capability
@@ -84,54 +69,27 @@ func BuildOf(features uint64) Build {
 	return Build{uint8(features >> 48), uint8(features >> 40), uint8(features >> 32), Capability(features >> 24)}
 }
 
-// Kind implements Message.
-func (*Build) Kind() Kind { return kindBuild }
-
-// Fields implements Message.
-func (b *Build) Fields(c *Codec) {
-	U8(c, &b.Major)
-	U8(c, &b.Minor)
-	U8(c, &b.Patch)
-	U8(c, &b.Capability)
-}
-
 // GetBuild asks any node for its release. Answer: Build.
+//
+//wire:message 1000
 type GetBuild struct{}
-
-// Kind implements Message.
-func (*GetBuild) Kind() Kind { return kindGetBuild }
-
-// Fields implements Message.
-func (*GetBuild) Fields(*Codec) {}
 
 // Activate permanently requires a capability of all nodes. 0 is the leader's latest capability.
 // It needs no session. Answer: Empty.
+//
+//wire:message 1002
 type Activate struct {
 	Capability Capability
 }
 
-// Kind implements Message.
-func (*Activate) Kind() Kind { return kindActivate }
-
-// Fields implements Message.
-func (m *Activate) Fields(c *Codec) { U8(c, &m.Capability) }
-
 // GetCapability asks the leader for the cluster's active capability. Answer: ActiveCapability.
+//
+//wire:message 1140
 type GetCapability struct{}
 
-// Kind implements Message.
-func (*GetCapability) Kind() Kind { return kindGetCapability }
-
-// Fields implements Message.
-func (*GetCapability) Fields(*Codec) {}
-
 // ActiveCapability is the capability that all nodes must have.
+//
+//wire:message 1141
 type ActiveCapability struct {
 	Capability Capability
 }
-
-// Kind implements Message.
-func (*ActiveCapability) Kind() Kind { return kindActiveCapability }
-
-// Fields implements Message.
-func (m *ActiveCapability) Fields(c *Codec) { U8(c, &m.Capability) }

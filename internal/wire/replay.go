@@ -2,10 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const kindReplay Kind = 112
-
-var _ = registerChange[Replay]()
-
 // expectedMax is the most names, and the most inodes, that one change depends on. A rename has
 // two directories, a source and a target.
 const expectedMax = 4
@@ -14,21 +10,23 @@ const expectedMax = 4
 // clients may have changed the namespace since, so each change has its preconditions in Expect, at
 // the same index. The leader stops at the first change that it refuses, and answers ashlar.Stale
 // for all later ones (I-7). Answer: JournalReply.
+//
+//wire:message 112 change
 type Replay struct {
 	Journal
-	Expect []Expected
+	Expect []Expected `wire:"JournalMax"`
 }
 
 // Expected is the state that the client saw when it made a change.
 type Expected struct {
-	Names  []ExpectedName
-	Inodes []ExpectedInode
+	Names  []ExpectedName  `wire:"expectedMax"`
+	Inodes []ExpectedInode `wire:"expectedMax"`
 }
 
 // ExpectedName is a directory entry. Inode is 0 if the name must be free.
 type ExpectedName struct {
 	Parent ashlar.Inode
-	Name   string
+	Name   string `wire:"nameMax"`
 	Inode  ashlar.Inode
 }
 
@@ -42,31 +40,6 @@ type ExpectedInode struct {
 	Mode     uint16
 	Flags    uint8
 	Parent   bool
-}
-
-// Kind implements Message.
-func (*Replay) Kind() Kind { return kindReplay }
-
-// Fields implements Message.
-func (m *Replay) Fields(c *Codec) {
-	m.Journal.Fields(c)
-	List(c, &m.Expect, JournalMax, func(c *Codec, x *Expected) {
-		List(c, &x.Names, expectedMax, func(c *Codec, n *ExpectedName) {
-			U64(c, &n.Parent)
-			Text(c, &n.Name, nameMax)
-			U64(c, &n.Inode)
-		})
-		List(c, &x.Inodes, expectedMax, func(c *Codec, i *ExpectedInode) {
-			U64(c, &i.Inode)
-			U64(c, &i.Version)
-			I64(c, &i.Ctime)
-			U32(c, &i.UID)
-			U32(c, &i.GID)
-			U16(c, &i.Mode)
-			U8(c, &i.Flags)
-			Bool(c, &i.Parent)
-		})
-	})
 }
 
 // JournalOf returns the changes of a Journal, a Replay or a JournalCommit, and nil for any other message.

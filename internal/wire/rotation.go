@@ -2,28 +2,6 @@ package wire
 
 import (
 	"bytes"
-
-	"github.com/ashlarfs/ashlar"
-)
-
-const (
-	kindSyncTrust        Kind = 1900
-	kindTrustUpdate      Kind = 1901
-	kindRenewCertificate Kind = 1902
-	kindStartRotation    Kind = 1903
-	kindGetRotation      Kind = 1904
-	kindRotationState    Kind = 1905
-	kindForceRotation    Kind = 1906
-)
-
-var (
-	_ = register[SyncTrust]()
-	_ = register[TrustUpdate]()
-	_ = register[RenewCertificate]()
-	_ = register[StartRotation]()
-	_ = register[GetRotation]()
-	_ = register[RotationState]()
-	_ = register[ForceRotation]()
 )
 
 // BridgesMax limits [Rotation.Bridges].
@@ -43,24 +21,18 @@ const (
 )
 
 // Rotation is the part of [Trust] that concerns the replacement of the CA.
+//
+//wire:struct
 type Rotation struct {
 	Phase RotationPhase
 	// Other is the certificate of a second CA that the nodes accept: the new CA in RotationNodes, and the
 	// old CA in RotationClients.
-	Other []byte
+	Other []byte `wire:"CertificateMax"`
 	// OtherGrantKey is empty if the masters lack the private key of Other.
-	OtherGrantKey []byte
+	OtherGrantKey []byte `wire:"KeyBytesMax"`
 	// Bridges lead from the CA to its predecessors, newest first. Each is the certificate of a CA, signed by
 	// the CA before it. Only clients of other protocols use them.
-	Bridges [][]byte
-}
-
-// Fields codes a rotation.
-func (r *Rotation) Fields(c *Codec) {
-	U8(c, &r.Phase)
-	Blob(c, &r.Other, CertificateMax)
-	Blob(c, &r.OtherGrantKey, KeyBytesMax)
-	List(c, &r.Bridges, BridgesMax, func(c *Codec, b *[]byte) { Blob(c, b, CertificateMax) })
+	Bridges [][]byte `wire:"BridgesMax,CertificateMax"`
 }
 
 // AllFields is Fields followed by the rotation and the expired keys.
@@ -93,32 +65,24 @@ func (m *Trust) Issuers() [][]byte {
 
 // SyncTrust reports the sender's credentials. It is answered when Trust is not of Version, or after a
 // while, and immediately for Version 0. Answer: TrustUpdate.
+//
+//wire:message 1900
 type SyncTrust struct {
 	Version uint64
 	// Stored is the newest CA whose certificate the sender would still have after a restart, or empty.
-	Stored []byte
+	Stored []byte `wire:"CertificateMax"`
 
 	// Only nodes set the remaining fields.
 
 	KeepSecret      bool   // the node's configuration forbids retiring the secret automatically
-	SecretFileError string // why the node's secret file lacks the newest secret
+	SecretFileError string `wire:"EventTextMax"` // why the node's secret file lacks the newest secret
 	// Invited names the nodes that have joined through this node before the cluster had a CA. They have only the secret.
-	Invited []string
-}
-
-// Kind implements Message.
-func (*SyncTrust) Kind() Kind { return kindSyncTrust }
-
-// Fields implements Message.
-func (m *SyncTrust) Fields(c *Codec) {
-	U64(c, &m.Version)
-	Blob(c, &m.Stored, CertificateMax)
-	Bool(c, &m.KeepSecret)
-	Text(c, &m.SecretFileError, EventTextMax)
-	List(c, &m.Invited, KeysPageMax, func(c *Codec, s *string) { Text(c, s, ashlar.NameMax) })
+	Invited []string `wire:"KeysPageMax,ashlar.NameMax"`
 }
 
 // TrustUpdate has the trust settings. A client gets no secret, no grant key, and only the revocations of nodes.
+//
+//wire:message 1901
 type TrustUpdate struct {
 	Trust       Trust
 	Now         int64 // the cluster time, by which certificates are dated
@@ -129,10 +93,6 @@ type TrustUpdate struct {
 	EarlyTokens bool
 }
 
-// Kind implements Message.
-func (*TrustUpdate) Kind() Kind { return kindTrustUpdate }
-
-// Fields implements Message.
 func (m *TrustUpdate) Fields(c *Codec) {
 	m.Trust.AllFields(c)
 	I64(c, &m.Now)
@@ -143,42 +103,26 @@ func (m *TrustUpdate) Fields(c *Codec) {
 
 // RenewCertificate asks one of [Trust.Issuers] for a certificate of the sender. A client must send the
 // public key of its connection. A node may send a new one. Answer: TrustUpdate.
+//
+//wire:message 1902
 type RenewCertificate struct {
-	Authority []byte
-	PublicKey []byte   // PKIX, DER
-	Hosts     []string // names and addresses of a node, for clients of its services
-}
-
-// Kind implements Message.
-func (*RenewCertificate) Kind() Kind { return kindRenewCertificate }
-
-// Fields implements Message.
-func (m *RenewCertificate) Fields(c *Codec) {
-	Blob(c, &m.Authority, CertificateMax)
-	Blob(c, &m.PublicKey, KeyBytesMax)
-	List(c, &m.Hosts, HostsMax, func(c *Codec, s *string) { Text(c, s, ashlar.NameMax) })
+	Authority []byte   `wire:"CertificateMax"`
+	PublicKey []byte   `wire:"KeyBytesMax"`             // PKIX, DER
+	Hosts     []string `wire:"HostsMax,ashlar.NameMax"` // names and addresses of a node, for clients of its services
 }
 
 // StartRotation begins to replace a CA. It does nothing during a rotation, or if that CA has been
 // replaced. Answer: Empty.
+//
+//wire:message 1903
 type StartRotation struct {
-	Authority []byte
+	Authority []byte `wire:"CertificateMax"`
 }
 
-// Kind implements Message.
-func (*StartRotation) Kind() Kind { return kindStartRotation }
-
-// Fields implements Message.
-func (m *StartRotation) Fields(c *Codec) { Blob(c, &m.Authority, CertificateMax) }
-
 // GetRotation asks for the progress of the rotation. Answer: RotationState.
+//
+//wire:message 1904
 type GetRotation struct{}
-
-// Kind implements Message.
-func (*GetRotation) Kind() Kind { return kindGetRotation }
-
-// Fields implements Message.
-func (*GetRotation) Fields(*Codec) {}
 
 // PendingCause says why a rotation waits for a node or client.
 type PendingCause uint8
@@ -195,58 +139,34 @@ const (
 // Pending is a node or client for which a rotation waits.
 type Pending struct {
 	Cause   PendingCause
-	Holder  string // as in Holder.String
-	Process string // "NAME at ADDRESS", if it is connected
+	Holder  string `wire:"textMax"`   // as in Holder.String
+	Process string `wire:"2*textMax"` // "NAME at ADDRESS", if it is connected
 	// Survives says that the end of the rotation would not cut it off, because it has a certificate from
 	// the new CA, or can read one from its file.
 	Survives bool
 }
 
 // RotationState is the progress of a rotation.
+//
+//wire:message 1905
 type RotationState struct {
 	Phase   RotationPhase
-	Newest  []byte    // see Trust.Newest
-	Pending []Pending // at most KeysPageMax
+	Newest  []byte    `wire:"CertificateMax"` // see Trust.Newest
+	Pending []Pending `wire:"KeysPageMax"`    // at most KeysPageMax
 	Omitted uint32    // the number of further entries
 	// Settled says that running nodes and clients have had enough time for this phase under this leader.
 	Settled bool
 	// StaleSecretFiles has "NODE: ERROR" for each node that cannot update its secret file.
-	StaleSecretFiles []string
+	StaleSecretFiles []string `wire:"KeysPageMax,textMax+EventTextMax"`
 	// SecretUnused says that the secret is retired, or that the leader is about to retire it automatically.
 	SecretUnused bool
 }
 
-// Kind implements Message.
-func (*RotationState) Kind() Kind { return kindRotationState }
-
-// Fields implements Message.
-func (m *RotationState) Fields(c *Codec) {
-	U8(c, &m.Phase)
-	Blob(c, &m.Newest, CertificateMax)
-	List(c, &m.Pending, KeysPageMax, func(c *Codec, p *Pending) {
-		U8(c, &p.Cause)
-		Text(c, &p.Holder, textMax)
-		Text(c, &p.Process, 2*textMax)
-		Bool(c, &p.Survives)
-	})
-	U32(c, &m.Omitted)
-	Bool(c, &m.Settled)
-	List(c, &m.StaleSecretFiles, KeysPageMax, func(c *Codec, s *string) { Text(c, s, textMax+EventTextMax) })
-	Bool(c, &m.SecretUnused)
-}
-
 // ForceRotation ends a phase of the rotation to Newest, although nodes or clients are pending. It does
 // nothing in another phase. Answer: Empty.
+//
+//wire:message 1906
 type ForceRotation struct {
-	Newest []byte
+	Newest []byte `wire:"CertificateMax"`
 	Phase  RotationPhase
-}
-
-// Kind implements Message.
-func (*ForceRotation) Kind() Kind { return kindForceRotation }
-
-// Fields implements Message.
-func (m *ForceRotation) Fields(c *Codec) {
-	Blob(c, &m.Newest, CertificateMax)
-	U8(c, &m.Phase)
 }

@@ -2,10 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const kindSetSnapdir Kind = 908
-
-var _ = registerChange[SetSnapdir]()
-
 const (
 	// SnapshotsDir is the directory in the root of a volume that holds the snapshots. It is not part
 	// of a bucket at that root.
@@ -24,16 +20,9 @@ const (
 const HidesSnapshots = ashlar.Denied
 
 // SetSnapdir sets whether clients list the SnapshotsDir of a volume. Since 0.12.0. Answer: Empty.
+//
+//wire:message 908 change
 type SetSnapdir struct {
-	Volume  string
+	Volume  string `wire:"nameMax"`
 	Visible bool
-}
-
-// Kind implements Message.
-func (*SetSnapdir) Kind() Kind { return kindSetSnapdir }
-
-// Fields implements Message.
-func (m *SetSnapdir) Fields(c *Codec) {
-	Text(c, &m.Volume, nameMax)
-	Bool(c, &m.Visible)
 }

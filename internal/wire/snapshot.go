@@ -3,28 +3,6 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 const (
-	kindCreateSnapshot   Kind = 900
-	kindVolumeSnapshot   Kind = 901
-	kindListSnapshots    Kind = 902
-	kindSnapshotList     Kind = 903
-	kindDeleteSnapshot   Kind = 904
-	kindRollbackSnapshot Kind = 905
-	kindListChanges      Kind = 906
-	kindChangeList       Kind = 907
-)
-
-var (
-	_ = registerChange[CreateSnapshot]()
-	_ = register[VolumeSnapshot]()
-	_ = register[ListSnapshots]()
-	_ = register[SnapshotList]()
-	_ = registerChange[DeleteSnapshot]()
-	_ = registerChange[RollbackSnapshot]()
-	_ = register[ListChanges]()
-	_ = register[ChangeList]()
-)
-
-const (
 	// SnapshotTimeFormat is the name of a snapshot's directory, as Samba's shadow_copy2 expects it. The time is in UTC.
 	SnapshotTimeFormat = "@GMT-2006.01.02-15.04.05"
 
@@ -57,32 +35,25 @@ func ChangesSnapshots(m Message) bool {
 }
 
 // CreateSnapshot takes a snapshot of a volume. Answer: VolumeSnapshot.
+//
+//wire:message 900 change
 type CreateSnapshot struct {
 	Volume ashlar.VolumeID
 	// Name may be empty or in SnapshotTimeFormat. The snapshot then has only the name of its directory.
-	Name  string
-	Owner string // the schedule or backup that manages the snapshot
+	Name  string `wire:"nameMax"`
+	Owner string `wire:"ashlar.NameMax"` // the schedule or backup that manages the snapshot
 	// Temporary asks for a snapshot without a name, which ends with the session.
 	Temporary bool
 }
 
-// Kind implements Message.
-func (*CreateSnapshot) Kind() Kind { return kindCreateSnapshot }
-
-// Fields implements Message.
-func (m *CreateSnapshot) Fields(c *Codec) {
-	U32(c, &m.Volume)
-	Text(c, &m.Name, nameMax)
-	Text(c, &m.Owner, ashlar.NameMax)
-	Bool(c, &m.Temporary)
-}
-
 // VolumeSnapshot describes a snapshot.
+//
+//wire:message 901
 type VolumeSnapshot struct {
 	ID        uint64
-	Name      string // empty for a temporary snapshot
-	Directory string // its name in SnapshotsDir, in SnapshotTimeFormat
-	Owner     string
+	Name      string `wire:"ashlar.NameMax"` // empty for a temporary snapshot
+	Directory string `wire:"ashlar.NameMax"` // its name in SnapshotsDir, in SnapshotTimeFormat
+	Owner     string `wire:"ashlar.NameMax"`
 	Created   int64
 	Root      ashlar.Inode
 	Session   ashlar.SessionID // that owns a temporary snapshot, otherwise 0
@@ -90,36 +61,18 @@ type VolumeSnapshot struct {
 	Inodes, Bytes uint64
 }
 
-// Kind implements Message.
-func (*VolumeSnapshot) Kind() Kind { return kindVolumeSnapshot }
-
-// Fields implements Message.
-func (m *VolumeSnapshot) Fields(c *Codec) {
-	U64(c, &m.ID)
-	Text(c, &m.Name, ashlar.NameMax)
-	Text(c, &m.Directory, ashlar.NameMax)
-	Text(c, &m.Owner, ashlar.NameMax)
-	I64(c, &m.Created)
-	U64(c, &m.Root)
-	U64(c, &m.Session)
-	U64(c, &m.Inodes)
-	U64(c, &m.Bytes)
-}
-
 // ListSnapshots lists the snapshots of a volume. It needs no session. Answer: SnapshotList.
+//
+//wire:message 902
 type ListSnapshots struct {
 	Volume ashlar.VolumeID
 }
 
-// Kind implements Message.
-func (*ListSnapshots) Kind() Kind { return kindListSnapshots }
-
-// Fields implements Message.
-func (m *ListSnapshots) Fields(c *Codec) { U32(c, &m.Volume) }
-
 // SnapshotList has the snapshots of a volume, oldest first. It includes the temporary ones.
+//
+//wire:message 903
 type SnapshotList struct {
-	List []VolumeSnapshot
+	List []VolumeSnapshot `wire:"SnapshotSlots"`
 	// Deleting counts the deleted snapshots whose space is still being freed.
 	Deleting uint32
 	// RollingBackTo is the ID of the snapshot of a rollback in progress, or 0. RolledBack counts the
@@ -127,48 +80,22 @@ type SnapshotList struct {
 	RollingBackTo, RolledBack uint64
 }
 
-// Kind implements Message.
-func (*SnapshotList) Kind() Kind { return kindSnapshotList }
-
-// Fields implements Message.
-func (m *SnapshotList) Fields(c *Codec) {
-	List(c, &m.List, SnapshotSlots, func(c *Codec, s *VolumeSnapshot) { s.Fields(c) })
-	U32(c, &m.Deleting)
-	U64(c, &m.RollingBackTo)
-	U64(c, &m.RolledBack)
-}
-
 // DeleteSnapshot deletes a snapshot. Its space is freed in the background. Answer: Empty.
+//
+//wire:message 904 change
 type DeleteSnapshot struct {
 	Volume ashlar.VolumeID
 	ID     uint64
 }
 
-// Kind implements Message.
-func (*DeleteSnapshot) Kind() Kind { return kindDeleteSnapshot }
-
-// Fields implements Message.
-func (m *DeleteSnapshot) Fields(c *Codec) {
-	U32(c, &m.Volume)
-	U64(c, &m.ID)
-}
-
 // RollbackSnapshot begins to return a volume to a snapshot. It first takes a snapshot of the current
 // state, which is the answer (VolumeSnapshot). File operations wait until the rollback is complete.
+//
+//wire:message 905 change
 type RollbackSnapshot struct {
 	Volume ashlar.VolumeID
 	ID     uint64
-	Safety string // the name of the new snapshot, as in CreateSnapshot
-}
-
-// Kind implements Message.
-func (*RollbackSnapshot) Kind() Kind { return kindRollbackSnapshot }
-
-// Fields implements Message.
-func (m *RollbackSnapshot) Fields(c *Codec) {
-	U32(c, &m.Volume)
-	U64(c, &m.ID)
-	Text(c, &m.Safety, nameMax)
+	Safety string `wire:"nameMax"` // the name of the new snapshot, as in CreateSnapshot
 }
 
 // changeCursorMax bounds ListChanges.After.
@@ -176,21 +103,12 @@ const changeCursorMax = 512
 
 // ListChanges lists the differences between two snapshots of a volume. From must be the older one. A To
 // of 0 is the live volume, without the changes that clients still buffer. Answer: ChangeList.
+//
+//wire:message 906
 type ListChanges struct {
 	Volume   ashlar.VolumeID
 	From, To uint64
-	After    []byte // ChangeList.Next of the previous page
-}
-
-// Kind implements Message.
-func (*ListChanges) Kind() Kind { return kindListChanges }
-
-// Fields implements Message.
-func (m *ListChanges) Fields(c *Codec) {
-	U32(c, &m.Volume)
-	U64(c, &m.From)
-	U64(c, &m.To)
-	Blob(c, &m.After, changeCursorMax)
+	After    []byte `wire:"changeCursorMax"` // ChangeList.Next of the previous page
 }
 
 // Change is a difference between two snapshots. All its inodes are numbers of the live volume.
@@ -198,7 +116,7 @@ type Change struct {
 	// Inode has changed its attributes, extended attributes or data. If Name is set, Inode is instead a
 	// directory of both snapshots, and the entry Name in it has changed.
 	Inode ashlar.Inode
-	Name  string
+	Name  string `wire:"ashlar.NameMax"`
 	// Before and After are the inode, or the target of the entry, in each snapshot. They are 0 if it is absent.
 	Before, After ashlar.Inode
 	// Data is set for a file of both snapshots whose data may differ. Its size may differ in any case.
@@ -207,22 +125,9 @@ type Change struct {
 
 // ChangeList is a page of changes, sorted by inode and name. It does not list the entries of a
 // directory that only one snapshot has. A page can be empty although more follow.
+//
+//wire:message 907
 type ChangeList struct {
-	List []Change
-	Next []byte // empty on the last page
-}
-
-// Kind implements Message.
-func (*ChangeList) Kind() Kind { return kindChangeList }
-
-// Fields implements Message.
-func (m *ChangeList) Fields(c *Codec) {
-	List(c, &m.List, ChangesMax, func(c *Codec, e *Change) {
-		U64(c, &e.Inode)
-		Text(c, &e.Name, ashlar.NameMax)
-		U64(c, &e.Before)
-		U64(c, &e.After)
-		Bool(c, &e.Data)
-	})
-	Blob(c, &m.Next, changeCursorMax)
+	List []Change `wire:"ChangesMax"`
+	Next []byte   `wire:"changeCursorMax"` // empty on the last page
 }

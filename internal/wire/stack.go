@@ -10,20 +10,6 @@ import (
 // Chunkservers remember a merged layer for twice as long.
 const ObjectLifetime = time.Hour
 
-const (
-	kindClone      Kind = 77
-	kindMerge      Kind = 145
-	kindMergeReply Kind = 146
-	kindCloneInto  Kind = 237
-)
-
-var (
-	_ = registerChange[Clone]()
-	_ = registerChange[CloneInto]()
-	_ = register[Merge]()
-	_ = register[MergeReply]()
-)
-
 // HeadsMax is the most layers that one freeze puts over another.
 const HeadsMax = 2
 
@@ -39,50 +25,27 @@ type Stacked struct {
 	Hidden uint32
 }
 
-// CodeStacked codes one record.
-func CodeStacked(c *Codec, s *Stacked) {
-	U64(c, &s.Layer)
-	U64(c, &s.Parent)
-	U32(c, &s.Hidden)
-}
-
 // Clone makes a file whose data is what Source has at one point in time between
 // the request and the answer, whoever writes to it; nothing is copied. Mode,
 // owner, times and extended attributes are taken over as far as the caller may
 // set them. If the name is taken that is an error (Exist), unless Replace is
 // set: then the regular file of that name, which no other session may have open
 // (Busy), keeps its attributes and gets the data. Answer: Entry of the file.
+//
+//wire:message 77 change
 type Clone struct {
 	Source  ashlar.Inode
 	Parent  ashlar.Inode
-	Name    string
+	Name    string `wire:"nameMax"`
 	Replace bool
-}
-
-// Kind implements Message.
-func (*Clone) Kind() Kind { return kindClone }
-
-// Fields implements Message.
-func (m *Clone) Fields(c *Codec) {
-	U64(c, &m.Source)
-	U64(c, &m.Parent)
-	Text(c, &m.Name, nameMax)
-	Bool(c, &m.Replace)
 }
 
 // CloneInto is Clone with Replace of a file that is known by its number, and may
 // have no name. Answer: Entry of Target.
+//
+//wire:message 237 change
 type CloneInto struct {
 	Source, Target ashlar.Inode
-}
-
-// Kind implements Message.
-func (*CloneInto) Kind() Kind { return kindCloneInto }
-
-// Fields implements Message.
-func (m *CloneInto) Fields(c *Codec) {
-	U64(c, &m.Source)
-	U64(c, &m.Target)
 }
 
 // Steps of Merge.
@@ -102,6 +65,8 @@ const MergeSynced = 1
 // leader sends it to the primary with the place to go on at, and again with what
 // that answers (MergeReply) until it is done; in another epoch it begins anew. The
 // primary sends each Step to the members, with Disk set. Answer then: Empty.
+//
+//wire:message 145
 type Merge struct {
 	Disk  ashlar.DiskID
 	Group ashlar.PGID
@@ -119,38 +84,11 @@ type Merge struct {
 	Origin Origin
 }
 
-// Kind implements Message.
-func (*Merge) Kind() Kind { return kindMerge }
-
-// Fields implements Message.
-func (m *Merge) Fields(c *Codec) {
-	U32(c, &m.Disk)
-	U32(c, &m.Group)
-	U64(c, &m.Epoch)
-	U64(c, &m.Layer)
-	U64(c, &m.Into)
-	U8(c, &m.Step)
-	U32(c, &m.Chunk)
-	U32(c, &m.Off)
-	U32(c, &m.Len)
-	U32(c, &m.Until)
-	U64(c, &m.Term)
-	m.Origin.fields(c)
-}
-
 // MergeReply tells where in the layer a merge goes on.
+//
+//wire:message 146
 type MergeReply struct {
 	Done  bool
 	Chunk uint32
 	Off   uint32
-}
-
-// Kind implements Message.
-func (*MergeReply) Kind() Kind { return kindMergeReply }
-
-// Fields implements Message.
-func (m *MergeReply) Fields(c *Codec) {
-	Bool(c, &m.Done)
-	U32(c, &m.Chunk)
-	U32(c, &m.Off)
 }

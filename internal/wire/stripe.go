@@ -28,12 +28,6 @@ func (c Code) Valid() bool { return c.Data > 0 && c.Parity > 0 && c.Shards() <= 
 // String returns the code as an administrator types it, for example "4+2".
 func (c Code) String() string { return fmt.Sprintf("%d+%d", c.Data, c.Parity) }
 
-// Fields codes c.
-func (c *Code) Fields(codec *Codec) {
-	U8(codec, &c.Data)
-	U8(codec, &c.Parity)
-}
-
 // ShardSetID names a shard set. It is random and never 0, so restored metadata does not reuse one.
 type ShardSetID uint64
 
@@ -64,25 +58,9 @@ func (id StripeID) String() string {
 	return fmt.Sprintf("stripe %x.%016x of pg %d in shard set %016x", uint64(id.Epoch), id.Nonce, id.Group, uint64(id.Set))
 }
 
-// CodeStripeID codes a StripeID.
-func CodeStripeID(c *Codec, id *StripeID) {
-	U64(c, &id.Set)
-	U32(c, &id.Group)
-	U64(c, &id.Epoch)
-	U64(c, &id.Nonce)
-	id.Code.Fields(c)
-	U32(c, &id.ShardSize)
-}
-
 // StripeRef is a chunk's reference to a stripe.
 type StripeRef struct {
 	ID StripeID
 	// Layout locates the chunk's blocks in the stripe (package stripe). If it is empty, a reader gets it from a shard.
-	Layout []byte
-}
-
-// Fields codes r.
-func (r *StripeRef) Fields(c *Codec) {
-	CodeStripeID(c, &r.ID)
-	Blob(c, &r.Layout, LayoutMax)
+	Layout []byte `wire:"LayoutMax"`
 }

@@ -3,40 +3,7 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 const (
-	kindTenancy      Kind = 240 // no message: it stands before the body of an Operation
-	kindFindTenant   Kind = 241
-	kindTakeTenant   Kind = 242
-	kindTenant       Kind = 243
-	kindLeaveTenant  Kind = 244
-	kindClearTenant  Kind = 245
-	kindTenantAnswer Kind = 246
-	kindWatchTenants Kind = 247
-	kindWanted       Kind = 248
-	kindListTenants  Kind = 249
-	kindTenantList   Kind = 250
-	kindGetNotes     Kind = 251
-	kindNotes        Kind = 252
-	kindPutNotes     Kind = 253
-	kindTestShare    Kind = 254
-	kindTestHeld     Kind = 255
-)
-
-var (
-	_ = register[FindTenant]()
-	_ = registerChange[TakeTenant]()
-	_ = register[Tenant]()
-	_ = registerChange[LeaveTenant]()
-	_ = registerChange[ClearTenant]()
-	_ = register[TenantAnswer]()
-	_ = register[WatchTenants]()
-	_ = register[Wanted]()
-	_ = register[ListTenants]()
-	_ = register[TenantList]()
-	_ = register[GetNotes]()
-	_ = register[Notes]()
-	_ = registerChange[PutNotes]()
-	_ = register[TestShare]()
-	_ = register[TestHeld]()
+	kindTenancy Kind = 240 // no message: it stands before the body of an Operation
 )
 
 // Limits of this conversation.
@@ -54,33 +21,17 @@ type Turn struct {
 	Number uint32
 }
 
-func codeTurn(c *Codec, t *Turn) {
-	U64(c, &t.ID)
-	U32(c, &t.Number)
-}
-
 // Tenant is the masters' record of a client of gateways, which outlives each of them. One session at a
 // time is its host, and acts for it.
+//
+//wire:message 243
 type Tenant struct {
 	Turn
-	At, Name string           // the address that it uses, and who it is there
-	Label    string           // what people are shown
+	At, Name string           `wire:"TenantNameMax"` // the address that it uses, and who it is there
+	Label    string           `wire:"TenantNameMax"` // what people are shown
 	Host     ashlar.SessionID // 0 for none
 	// Keep has it stay without a host for as long as it holds locks or files.
 	Keep bool
-}
-
-// Kind implements Message.
-func (*Tenant) Kind() Kind { return kindTenant }
-
-// Fields implements Message.
-func (m *Tenant) Fields(c *Codec) {
-	codeTurn(c, &m.Turn)
-	Text(c, &m.At, TenantNameMax)
-	Text(c, &m.Name, TenantNameMax)
-	Text(c, &m.Label, TenantNameMax)
-	U64(c, &m.Host)
-	Bool(c, &m.Keep)
 }
 
 // Share is what an open file is for, or what it denies others.
@@ -98,16 +49,7 @@ type Note struct {
 	Key          uint64
 	Inode        ashlar.Inode
 	Access, Deny Share
-	Value        []byte
-}
-
-// CodeNote codes a note.
-func CodeNote(c *Codec, n *Note) {
-	U64(c, &n.Key)
-	U64(c, &n.Inode)
-	U8(c, &n.Access)
-	U8(c, &n.Deny)
-	Blob(c, &n.Value, NoteMax)
+	Value        []byte `wire:"NoteMax"`
 }
 
 // Tenancy says for whom an operation is done: it is refused as Fenced unless the session is the host in that
@@ -134,7 +76,7 @@ func codeTenancy(c *Codec, t *Tenancy) {
 		return
 	}
 	U16(c, &kind)
-	codeTurn(c, &t.Turn)
+	t.Turn.Fields(c)
 	U64(c, &t.Key)
 	Blob(c, &t.Value, NoteMax-ResultSize)
 	if t.ID == 0 {
@@ -155,174 +97,104 @@ func OfTenant(body Message) bool {
 
 // FindTenant asks for a tenant by ID or, if that is 0, by address and name. With Want another session that is
 // its host is asked to leave it, and the answer waits for that a while. Answer: Tenant.
+//
+//wire:message 241
 type FindTenant struct {
 	ID       ashlar.SessionID
-	At, Name string
+	At, Name string `wire:"TenantNameMax"`
 	Want     bool
-}
-
-// Kind implements Message.
-func (*FindTenant) Kind() Kind { return kindFindTenant }
-
-// Fields implements Message.
-func (m *FindTenant) Fields(c *Codec) {
-	U64(c, &m.ID)
-	Text(c, &m.At, TenantNameMax)
-	Text(c, &m.Name, TenantNameMax)
-	Bool(c, &m.Want)
 }
 
 // TakeTenant makes the session the host of a tenant, in a new turn. It is Busy until the last host has left it,
 // or is closed or fenced (I-7). With a Label one is made if there is none. Answer: Tenant.
+//
+//wire:message 242 change
 type TakeTenant struct {
-	At, Name, Label string
+	At, Name, Label string `wire:"TenantNameMax"`
 	Keep            bool
 }
 
-// Kind implements Message.
-func (*TakeTenant) Kind() Kind { return kindTakeTenant }
-
-// Fields implements Message.
-func (m *TakeTenant) Fields(c *Codec) {
-	Text(c, &m.At, TenantNameMax)
-	Text(c, &m.Name, TenantNameMax)
-	Text(c, &m.Label, TenantNameMax)
-	Bool(c, &m.Keep)
-}
-
 // LeaveTenant puts last notes and ends a turn. Answer: Empty.
+//
+//wire:message 244 change
 type LeaveTenant struct{ Notes }
-
-// Kind implements Message.
-func (*LeaveTenant) Kind() Kind { return kindLeaveTenant }
 
 // ClearTenant removes some of a tenant's notes, lowest first, or else of its locks; with Forget the tenant goes
 // with the last. Answer: TenantAnswer, whether all is gone.
+//
+//wire:message 245 change
 type ClearTenant struct{ Forget bool }
 
-// Kind implements Message.
-func (*ClearTenant) Kind() Kind { return kindClearTenant }
-
-// Fields implements Message.
-func (m *ClearTenant) Fields(c *Codec) { Bool(c, &m.Forget) }
-
 // TenantAnswer is yes or no.
+//
+//wire:message 246
 type TenantAnswer struct{ Yes bool }
 
-// Kind implements Message.
-func (*TenantAnswer) Kind() Kind { return kindTenantAnswer }
-
-// Fields implements Message.
-func (m *TenantAnswer) Fields(c *Codec) { Bool(c, &m.Yes) }
-
 // Wanted is tenants of a session that others wait for.
-type Wanted struct{ Turns []Turn }
-
-// Kind implements Message.
-func (*Wanted) Kind() Kind { return kindWanted }
-
-// Fields implements Message.
-func (m *Wanted) Fields(c *Codec) { List(c, &m.Turns, TenantsMax, codeTurn) }
+//
+//wire:message 248
+type Wanted struct {
+	Turns []Turn `wire:"TenantsMax"`
+}
 
 // WatchTenants waits a while until others than the known tenants are wanted. Answer: Wanted, with all that are.
+//
+//wire:message 247
 type WatchTenants struct{ Known Wanted }
 
-// Kind implements Message.
-func (*WatchTenants) Kind() Kind { return kindWatchTenants }
-
-// Fields implements Message.
-func (m *WatchTenants) Fields(c *Codec) { m.Known.Fields(c) }
-
 // ListTenants asks for tenants from an ID on. Answer: TenantList, which is empty at the end.
+//
+//wire:message 249
 type ListTenants struct {
 	From ashlar.SessionID
 	// Count asks for what each has, too: that is to read all of it.
 	Count bool
 }
 
-// Kind implements Message.
-func (*ListTenants) Kind() Kind { return kindListTenants }
-
-// Fields implements Message.
-func (m *ListTenants) Fields(c *Codec) {
-	U64(c, &m.From)
-	Bool(c, &m.Count)
-}
-
 // TenantStatus is a tenant with the name of its host, and how many files it has open and has locks of.
 type TenantStatus struct {
 	Tenant
-	HostName      string
+	HostName      string `wire:"textMax"`
 	Opens, Locked uint32
 }
 
 // TenantList answers ListTenants.
-type TenantList struct{ List []TenantStatus }
-
-// Kind implements Message.
-func (*TenantList) Kind() Kind { return kindTenantList }
-
-// Fields implements Message.
-func (m *TenantList) Fields(c *Codec) {
-	List(c, &m.List, TenantsMax, func(c *Codec, s *TenantStatus) {
-		s.Fields(c)
-		Text(c, &s.HostName, textMax)
-		U32(c, &s.Opens)
-		U32(c, &s.Locked)
-	})
+//
+//wire:message 250
+type TenantList struct {
+	List []TenantStatus `wire:"TenantsMax"`
 }
 
 // GetNotes asks for a tenant's notes from a key on. Answer: Notes, fewer than NotesMax at the end.
+//
+//wire:message 251
 type GetNotes struct{ From uint64 }
 
-// Kind implements Message.
-func (*GetNotes) Kind() Kind { return kindGetNotes }
-
-// Fields implements Message.
-func (m *GetNotes) Fields(c *Codec) { U64(c, &m.From) }
-
 // Notes is some of a tenant's.
-type Notes struct{ List []Note }
-
-// Kind implements Message.
-func (*Notes) Kind() Kind { return kindNotes }
-
-// Fields implements Message.
-func (m *Notes) Fields(c *Codec) { List(c, &m.List, NotesMax, CodeNote) }
+//
+//wire:message 252
+type Notes struct {
+	List []Note `wire:"NotesMax"`
+}
 
 // PutNotes puts and deletes notes. It is refused as Busy if one is for what another open file denies, or denies
 // what another is for. Answer: Empty.
+//
+//wire:message 253 change
 type PutNotes struct{ Notes }
 
-// Kind implements Message.
-func (*PutNotes) Kind() Kind { return kindPutNotes }
-
 // TestShare asks whether an open file denies an access. Answer: TenantAnswer.
+//
+//wire:message 254
 type TestShare struct {
 	Inode  ashlar.Inode
 	Access Share
 }
 
-// Kind implements Message.
-func (*TestShare) Kind() Kind { return kindTestShare }
-
-// Fields implements Message.
-func (m *TestShare) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	U8(c, &m.Access)
-}
-
 // TestHeld asks whether an owner of a tenant holds POSIX locks of a file. Answer: TenantAnswer.
+//
+//wire:message 255
 type TestHeld struct {
 	Inode ashlar.Inode
 	Owner uint64
-}
-
-// Kind implements Message.
-func (*TestHeld) Kind() Kind { return kindTestHeld }
-
-// Fields implements Message.
-func (m *TestHeld) Fields(c *Codec) {
-	U64(c, &m.Inode)
-	U64(c, &m.Owner)
 }

@@ -3,23 +3,6 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 // These messages connect the cold tiers to the masters, since 0.15.0. See docs/internals/protocol/tier.md.
-const (
-	kindSetTier    Kind = 1600
-	kindFlushTier  Kind = 1601
-	kindRemoveTier Kind = 1602
-	kindReportTier Kind = 1603
-	kindTierMap    Kind = 1604
-	kindForceTier  Kind = 1823 // since 0.16.0
-)
-
-var (
-	_ = registerChange[SetTier]()
-	_ = registerChange[ForceTier]()
-	_ = registerChange[FlushTier]()
-	_ = registerChange[RemoveTier]()
-	_ = register[ReportTier]()
-	_ = register[TierMap]()
-)
 
 const (
 	// ShardSetsMax is the most shard sets of a cluster.
@@ -31,73 +14,48 @@ const (
 )
 
 // SetTier gives a pool a cold tier, or replaces all its settings. Answer: Empty.
+//
+//wire:message 1600 change
 type SetTier struct {
-	Pool     string
+	Pool     string `wire:"textMax"`
 	Code     Code
-	Labels   []string // of the disks for shards; none means the pool's own disks
+	Labels   []string `wire:"tierListMax,textMax"` // of the disks for shards; none means the pool's own disks
 	AfterMs  uint64   // how long a chunk must be idle
 	Compress bool
 }
 
-// Kind implements Message.
-func (*SetTier) Kind() Kind { return kindSetTier }
-
-// Fields implements Message.
-func (m *SetTier) Fields(c *Codec) {
-	Text(c, &m.Pool, textMax)
-	m.Code.Fields(c)
-	List(c, &m.Labels, tierListMax, func(c *Codec, s *string) { Text(c, s, textMax) })
-	U64(c, &m.AfterMs)
-	Bool(c, &m.Compress)
-}
-
 // ForceTier is SetTier for settings with which the encoded data survives fewer failures. Answer: Empty.
+//
+//wire:message 1823 change
 type ForceTier struct{ SetTier }
 
-// Kind implements Message.
-func (*ForceTier) Kind() Kind { return kindForceTier }
-
 // FlushTier has a pool's chunks encoded regardless of their age. Answer: Empty.
-type FlushTier struct{ Pool string }
-
-// Kind implements Message.
-func (*FlushTier) Kind() Kind { return kindFlushTier }
-
-// Fields implements Message.
-func (m *FlushTier) Fields(c *Codec) { Text(c, &m.Pool, textMax) }
+//
+//wire:message 1601 change
+type FlushTier struct {
+	Pool string `wire:"textMax"`
+}
 
 // RemoveTier returns a pool's cold data to its replicas, and then removes the tier. Answer: Empty.
-type RemoveTier struct{ Pool string }
-
-// Kind implements Message.
-func (*RemoveTier) Kind() Kind { return kindRemoveTier }
-
-// Fields implements Message.
-func (m *RemoveTier) Fields(c *Codec) { Text(c, &m.Pool, textMax) }
+//
+//wire:message 1602 change
+type RemoveTier struct {
+	Pool string `wire:"textMax"`
+}
 
 // ReportTier describes a chunkserver's shards and the groups that it leads. Each chunkserver sends it once a
 // second. Answer: TierMap.
+//
+//wire:message 1603
 type ReportTier struct {
 	Session ashlar.SessionID
 	// Digest is that of the last TierMap, or 0.
 	Digest uint64
 	// Holdings has every position for which a disk in service has files, or is named in the last TierMap.
-	Holdings []Holding
-	Groups   []GroupTier
+	Holdings []Holding   `wire:"tierListMax"`
+	Groups   []GroupTier `wire:"tierListMax"`
 	// StripesEnabled says that a disk of the node may have references to stripes.
 	StripesEnabled bool
-}
-
-// Kind implements Message.
-func (*ReportTier) Kind() Kind { return kindReportTier }
-
-// Fields implements Message.
-func (m *ReportTier) Fields(c *Codec) {
-	U64(c, &m.Session)
-	U64(c, &m.Digest)
-	List(c, &m.Holdings, tierListMax, codeHolding)
-	List(c, &m.Groups, tierListMax, codeGroupTier)
-	Bool(c, &m.StripesEnabled)
 }
 
 // Holding describes the shards that one disk has for one position of a shard set.
@@ -123,19 +81,6 @@ type Holding struct {
 	Blocked uint64
 	// Damaged counts the damaged or vanished shards that were found since the disk was opened, and Repaired those rebuilt since.
 	Damaged, Repaired uint64
-}
-
-func codeHolding(c *Codec, h *Holding) {
-	U32(c, &h.Disk)
-	U64(c, &h.Set)
-	U8(c, &h.Position)
-	U32(c, &h.Pool)
-	h.Code.Fields(c)
-	Bool(c, &h.Stored)
-	Bool(c, &h.Counted)
-	for _, n := range []*uint64{&h.Shards, &h.Bytes, &h.RetiredBytes, (*uint64)(&h.CompleteIn), &h.MissingBytes, &h.Blocked, &h.Damaged, &h.Repaired} {
-		U64(c, n)
-	}
 }
 
 // TierPause says why a group's primary cannot continue with its work for the tier.
@@ -166,48 +111,26 @@ type GroupTier struct {
 	Pause TierPause
 }
 
-func codeGroupTier(c *Codec, g *GroupTier) {
-	U32(c, &g.Group)
-	for _, n := range []*uint64{&g.Stripes, &g.ColdBytes, &g.StoredBytes, &g.HotBytes, &g.BacklogBytes, &g.EncodableBytes, &g.Done} {
-		U64(c, n)
-	}
-	U8(c, &g.Pause)
-}
-
 // TierMap has the tiers and shard sets of the whole cluster.
+//
+//wire:message 1604
 type TierMap struct {
 	// Digest identifies the other fields, and is never 0. If it equals the request's, they are empty.
 	Digest   uint64
-	Policies []TierPolicy
-	Sets     []ShardSet // in the order of their IDs
+	Policies []TierPolicy `wire:"tierListMax"`
+	Sets     []ShardSet   `wire:"ShardSetsMax"` // in the order of their IDs
 	// Disks has the addresses of the holders that are in service.
-	Disks []DiskAddr
+	Disks []DiskAddr `wire:"tierListMax"`
 	// Settled says that every disk that has not been removed has reported its holdings to this leader. Only then does
 	// the absence of a set prove that its stripes are gone.
 	Settled bool
 	// Forgotten lists the groups that `lost accept` has deleted, and whose loss `lost forget` has erased since.
 	// Their stripes have no primary, so each disk removes its shards of them.
-	Forgotten []ashlar.PGID
+	Forgotten []ashlar.PGID `wire:"tierListMax"`
 	// StripesEnabled says that some node has reported ReportTier.StripesEnabled.
 	StripesEnabled bool
 	// ScrubEveryMs is the period of the automatic scrub, or 0 while that is off or paused. ScrubBandwidth is in bytes per second and disk.
 	ScrubEveryMs, ScrubBandwidth uint64
-}
-
-// Kind implements Message.
-func (*TierMap) Kind() Kind { return kindTierMap }
-
-// Fields implements Message.
-func (m *TierMap) Fields(c *Codec) {
-	U64(c, &m.Digest)
-	List(c, &m.Policies, tierListMax, codeTierPolicy)
-	List(c, &m.Sets, ShardSetsMax, codeShardSet)
-	List(c, &m.Disks, tierListMax, codeDiskAddr)
-	Bool(c, &m.Settled)
-	U32s(c, &m.Forgotten, tierListMax)
-	Bool(c, &m.StripesEnabled)
-	U64(c, &m.ScrubEveryMs)
-	U64(c, &m.ScrubBandwidth)
 }
 
 // TierMode says what the primaries of a pool do with its data.
@@ -236,16 +159,6 @@ type TierPolicy struct {
 	Flush bool
 }
 
-func codeTierPolicy(c *Codec, p *TierPolicy) {
-	U32(c, &p.Pool)
-	U8(c, &p.Mode)
-	p.Code.Fields(c)
-	U64(c, &p.AfterMs)
-	Bool(c, &p.Compress)
-	U64(c, &p.Revision)
-	Bool(c, &p.Flush)
-}
-
 // ShardSet is an ordered list of disks. Each of its stripes has one shard at every position.
 type ShardSet struct {
 	ID   ShardSetID
@@ -253,22 +166,12 @@ type ShardSet struct {
 	Code Code
 	// Epoch rises whenever Holders changes, also across a restore of the metadata.
 	Epoch   ashlar.Epoch
-	Holders []ShardHolder
+	Holders []ShardHolder `wire:"HoldersMax"`
 	// Weight is the share of new stripes that the set should get. It is 0 unless the set is open: it has its tier's
 	// code, each position has a complete member in service with free space, and the layout is safe.
 	Weight uint16
 	// Unsettled says that disks other than Holders may have shards that they have not reported yet.
 	Unsettled bool
-}
-
-func codeShardSet(c *Codec, s *ShardSet) {
-	U64(c, &s.ID)
-	U32(c, &s.Pool)
-	s.Code.Fields(c)
-	U64(c, &s.Epoch)
-	List(c, &s.Holders, HoldersMax, CodeShardHolder)
-	U16(c, &s.Weight)
-	Bool(c, &s.Unsettled)
 }
 
 // HolderRole says what a disk does for a position of a shard set.
@@ -291,11 +194,4 @@ type ShardHolder struct {
 	Disk     ashlar.DiskID
 	Position uint8
 	Role     HolderRole
-}
-
-// CodeShardHolder codes a ShardHolder.
-func CodeShardHolder(c *Codec, h *ShardHolder) {
-	U32(c, &h.Disk)
-	U8(c, &h.Position)
-	U8(c, &h.Role)
 }

@@ -2,10 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const kindWatchVolume Kind = 1780
-
-var _ = registerChange[WatchVolume]()
-
 // WatchStep is what a WatchVolume does.
 type WatchStep uint8
 
@@ -21,18 +17,10 @@ const (
 // WatchVolume makes the masters record whether any client but the sender changes a volume. After such a
 // change, a CreateSnapshot with the same Owner fails with ashlar.Conflict. The message exists since
 // 0.16.0, and is the body of an Operation. Answer: Empty.
+//
+//wire:message 1780 change
 type WatchVolume struct {
 	Volume ashlar.VolumeID
-	Owner  string
+	Owner  string `wire:"ashlar.NameMax"`
 	Step   WatchStep
-}
-
-// Kind implements Message.
-func (*WatchVolume) Kind() Kind { return kindWatchVolume }
-
-// Fields implements Message.
-func (m *WatchVolume) Fields(c *Codec) {
-	U32(c, &m.Volume)
-	Text(c, &m.Owner, ashlar.NameMax)
-	U8(c, &m.Step)
 }

@@ -278,7 +278,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%T decoded but does not encode: %v", m, err)
 		}
-		if !bytes.Equal(b, again) {
+		if k < 2000 && !bytes.Equal(b, again) { // An extensible message can have unknown fields.
 			t.Fatalf("%T has two encodings:\n%x\n%x", m, b, again)
 		}
 	})

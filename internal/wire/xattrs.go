@@ -2,16 +2,6 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-const (
-	kindGetXattrs   Kind = 400
-	kindXattrsReply Kind = 401
-)
-
-var (
-	_ = register[GetXattrs]()
-	_ = register[XattrsReply]()
-)
-
 // Limits of GetXattrs.
 const (
 	XattrsInodesMax = 64
@@ -21,44 +11,28 @@ const (
 // GetXattrs reads all extended attributes of several inodes, for a client that keeps them under its
 // leases and checks permissions itself (Cred.Checked). Masters of earlier releases answer Corrupt, as
 // to all that they do not know. Answer: XattrsReply.
+//
+//wire:message 400
 type GetXattrs struct {
-	Inodes []ashlar.Inode
+	Inodes []ashlar.Inode `wire:"XattrsInodesMax"`
 }
-
-// Kind implements Message.
-func (*GetXattrs) Kind() Kind { return kindGetXattrs }
-
-// Fields implements Message.
-func (m *GetXattrs) Fields(c *Codec) { U64s(c, &m.Inodes, XattrsInodesMax) }
 
 // XattrsReply has the inodes that were asked for, in their order, but for those that are
 // gone or have more than XattrsBytesMax.
+//
+//wire:message 401
 type XattrsReply struct {
-	List []Xattrs
+	List []Xattrs `wire:"XattrsInodesMax"`
 }
 
 // Xattrs is all extended attributes of an inode.
 type Xattrs struct {
 	Inode ashlar.Inode
-	List  []Xattr
+	List  []Xattr `wire:"xattrsMax"`
 }
 
 // Xattr is one of them.
 type Xattr struct {
-	Name  string
-	Value []byte
-}
-
-// Kind implements Message.
-func (*XattrsReply) Kind() Kind { return kindXattrsReply }
-
-// Fields implements Message.
-func (m *XattrsReply) Fields(c *Codec) {
-	List(c, &m.List, XattrsInodesMax, func(c *Codec, of *Xattrs) {
-		U64(c, &of.Inode)
-		List(c, &of.List, xattrsMax, func(c *Codec, x *Xattr) {
-			Text(c, &x.Name, ashlar.XattrNameMax)
-			Blob(c, &x.Value, XattrsBytesMax)
-		})
-	})
+	Name  string `wire:"ashlar.XattrNameMax"`
+	Value []byte `wire:"XattrsBytesMax"`
 }

@@ -24,10 +24,10 @@ type stripeRow struct {
 }
 
 func (s *stripeRow) fields(c *wire.Codec) {
-	wire.CodeStripeID(c, &s.id)
+	s.id.Fields(c)
 	wire.U16(c, &s.cold)
 	if wire.Bool(c, &s.unfinished); s.unfinished {
-		wire.CodeStripeID(c, &s.former)
+		s.former.Fields(c)
 	}
 }
 

@@ -86,7 +86,7 @@ func (e *groupEntry) fields(c *wire.Codec) {
 		wire.U64(c, &e.layer)
 	case groupStack:
 		wire.U32(c, &e.group)
-		wire.CodeStacked(c, &e.stack)
+		e.stack.Fields(c)
 		e.layer = e.stack.Layer
 	case groupStripes:
 	default:

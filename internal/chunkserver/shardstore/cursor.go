@@ -29,7 +29,7 @@ func (s *Store) ScrubCursor() wire.StripeID {
 }
 
 func decodeCursor(cluster ashlar.ClusterID, b []byte) (id wire.StripeID, err error) {
-	err = decodeRecord(commonHeader(CursorMagic, cluster), b, func(c *wire.Codec) { wire.CodeStripeID(c, &id) })
+	err = decodeRecord(commonHeader(CursorMagic, cluster), b, func(c *wire.Codec) { id.Fields(c) })
 	return id, err
 }
 
@@ -42,7 +42,7 @@ func (s *Store) SetScrubCursor(id wire.StripeID) error {
 		}
 		return nil
 	}
-	b, err := encodeRecord(commonHeader(CursorMagic, s.cfg.Cluster), cursorSize, func(c *wire.Codec) { wire.CodeStripeID(c, &id) })
+	b, err := encodeRecord(commonHeader(CursorMagic, s.cfg.Cluster), cursorSize, func(c *wire.Codec) { id.Fields(c) })
 	if err != nil {
 		return err
 	}

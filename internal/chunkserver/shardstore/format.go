@@ -41,7 +41,7 @@ type Salt uint32
 // SaltOf returns the salt of a shard.
 func SaltOf(id wire.StripeID, position uint8) Salt {
 	c := wire.Encoder(make([]byte, 0, 64))
-	wire.CodeStripeID(c, &id)
+	id.Fields(c)
 	wire.U8(c, &position)
 	return Salt(checksum.Of(c.Bytes()))
 }
@@ -61,7 +61,7 @@ type fileHeader struct {
 }
 
 func (h *fileHeader) fields(c *wire.Codec) {
-	wire.CodeStripeID(c, &h.stripe)
+	h.stripe.Fields(c)
 	wire.U8(c, &h.position)
 	wire.U32(c, &h.layoutLen)
 	wire.U32(c, &h.layoutSum)

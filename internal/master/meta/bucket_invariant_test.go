@@ -84,7 +84,7 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 		wire.Bool(d, &flag)
 		wire.Bool(d, &flag)
 		wire.U64(d, &ino)
-		wire.CodeObjectLock(d, &h.lock)
+		h.lock.Fields(d)
 		b.holds[first] = h
 	case key.KindUnmapped:
 		wire.U64(d, &ino)
@@ -104,7 +104,7 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 	case key.KindPart:
 		var p wire.Part
 		wire.U64(d, &number)
-		wire.CodePart(d, &p)
+		p.Fields(d)
 		b.withParts[first] = true
 		b.uploadFiles[p.Inode]++
 	case key.KindEndedUpload:

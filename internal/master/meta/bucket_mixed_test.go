@@ -101,7 +101,7 @@ func (m *mixed) forgedRecord(ino ashlar.Inode) []byte {
 	wire.U64(c, &content)
 	wire.U64(c, &id)
 	wire.I64(c, &modified)
-	wire.CodeObjectInfo(c, &wire.ObjectInfo{ETag: "forged"})
+	(&wire.ObjectInfo{ETag: "forged"}).Fields(c)
 	return c.Bytes()[:len(c.Bytes())-pick(m.bucketWorld, 0, 0, 0, 1)]
 }
 

@@ -128,7 +128,7 @@ type chunk struct {
 func (k *chunk) hasEnd() bool { return k.End > 0 || !k.IsDamaged() }
 
 func (k *chunk) Fields(c *wire.Codec) {
-	wire.CodeChunkSummary(c, &k.ChunkSummary)
+	k.ChunkSummary.Fields(c)
 	wire.U32(c, &k.group)
 }
 

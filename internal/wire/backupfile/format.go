@@ -85,7 +85,7 @@ func NewWriter(w io.Writer, info wire.BackupInfo) (*Writer, error) {
 		return nil, err
 	}
 	c := wire.Encoder(nil)
-	wire.CodeBackupInfo(c, &info)
+	info.Fields(c)
 	return out, out.frame(frameInfo, c.Bytes())
 }
 
@@ -154,7 +154,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, err
 	}
 	c := wire.Decoder(payload)
-	if wire.CodeBackupInfo(c, &out.Info); kind != frameInfo || c.Finish() != nil || out.Info.Cluster != h.Cluster {
+	if out.Info.Fields(c); kind != frameInfo || c.Finish() != nil || out.Info.Cluster != h.Cluster {
 		return nil, out.damaged("the description of the backup is invalid")
 	}
 	return out, nil

@@ -76,7 +76,7 @@ func (r *record) Fields(c *wire.Codec) {
 	wire.U64(c, &r.Source)
 	wire.U32(c, &r.Hour)
 	wire.U64(c, &r.Nonce)
-	wire.CodeEvent(c, &r.Event)
+	r.Event.Fields(c)
 }
 
 // usage is what the events of a source take.

@@ -12,5 +12,5 @@ type ranges struct {
 
 func (r *ranges) Fields(c *wire.Codec) {
 	key.Version(c, 1)
-	wire.CodeLockRanges(c, &r.List)
+	r.List.Fields(c)
 }

@@ -36,7 +36,7 @@ func (h *Protection) Fields(c *wire.Codec) {
 	wire.Bool(c, &h.Pinned)
 	wire.Bool(c, &h.Frozen)
 	wire.U64(c, &h.LockedIn)
-	wire.CodeObjectLock(c, &h.Lock)
+	h.Lock.Fields(c)
 	wire.I64(c, &h.Deadline)
 }
 

@@ -58,7 +58,7 @@ func (i *Inode) Fields(c *wire.Codec) {
 		a.Size = ashlar.DirectorySize
 	case ashlar.TypeFile:
 		wire.U64(c, &a.Size)
-		wire.CodeObject(c, &i.Object)
+		i.Object.Fields(c)
 		wire.Bool(c, &i.Cutting)
 	case ashlar.TypeSymlink:
 		wire.Text(c, &i.Target, ashlar.SymlinkMax)

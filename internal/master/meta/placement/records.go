@@ -145,7 +145,7 @@ func (d *Disk) Fields(c *wire.Codec) {
 	wire.I64(c, &d.Away)
 	wire.U64(c, &d.Damaged)
 	wire.Text(c, &d.Why, textMax)
-	wire.CodeLife(c, &d.Life)
+	d.Life.Fields(c)
 	wire.Bool(c, &d.Accepted)
 }
 

@@ -103,7 +103,7 @@ func (s *groupScrub) Fields(c *wire.Codec) {
 		wire.I64(c, &m.Last)
 	})
 	wire.U64(c, &s.Pass)
-	wire.CodeChunkKey(c, &s.Cursor)
+	s.Cursor.Fields(c)
 	wire.U32s(c, &s.Covered, seatsMax)
 }
 

@@ -75,7 +75,7 @@ func (s *ShardSet) Fields(c *wire.Codec) {
 	wire.U64(c, &s.Epoch)
 	wire.I64(c, &s.Changed)
 	wire.List(c, &s.Holders, wire.HoldersMax, func(c *wire.Codec, h *Holder) {
-		wire.CodeShardHolder(c, &h.ShardHolder)
+		h.ShardHolder.Fields(c)
 		wire.Bool(c, &h.Whole)
 		wire.Bool(c, &h.Leaving)
 		wire.U64(c, &h.Session)

@@ -16,7 +16,7 @@ type holders struct{ list []wire.Delegation }
 
 func (h *holders) Fields(c *wire.Codec) {
 	key.Version(c, 1)
-	wire.List(c, &h.list, HoldersMax, wire.CodeDelegation)
+	wire.Structs(c, &h.list, HoldersMax)
 }
 
 // Delegations returns the delegations of a file.

@@ -18,7 +18,7 @@ type lapse struct{ wire.Lapse }
 
 func (l *lapse) Fields(c *wire.Codec) {
 	key.Version(c, 1)
-	wire.CodeLapse(c, &l.Lapse)
+	l.Lapse.Fields(c)
 }
 
 // Lapse records that a tenant has lapsed, unless that is recorded already.

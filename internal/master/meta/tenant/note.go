@@ -13,7 +13,7 @@ type note struct{ wire.Note }
 
 func (n *note) Fields(c *wire.Codec) {
 	key.Version(c, 1)
-	wire.CodeNote(c, &n.Note)
+	n.Note.Fields(c)
 }
 
 // tally counts shares by their bits.

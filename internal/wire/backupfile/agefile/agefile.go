@@ -88,7 +88,7 @@ func (r *describingRecipient) WrapWithLabels(fileKey []byte) (stanzas []*age.Sta
 	}
 	r.fileKey = slices.Clone(fileKey)
 	c := wire.Encoder(nil)
-	wire.CodeBackupInfo(c, &r.info)
+	r.info.Fields(c)
 	return append(stanzas, &age.Stanza{Type: infoStanza, Body: c.Bytes()}), labels, err
 }
 
@@ -102,7 +102,7 @@ func (r *infoReader) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	for _, s := range stanzas {
 		if s.Type == infoStanza {
 			c := wire.Decoder(s.Body)
-			wire.CodeBackupInfo(c, &r.info)
+			r.info.Fields(c)
 			r.found = c.Finish() == nil
 		}
 	}

@@ -44,7 +44,7 @@ func (b *Bucket) Fields(c *wire.Codec) {
 	wire.U32(c, &b.Volume)
 	wire.I64(c, &b.Created)
 	wire.Bool(c, &b.OwnsDirectory)
-	wire.CodeBucketSettings(c, &b.Settings)
+	b.Settings.Fields(c)
 	wire.U64(c, &b.Unmapped)
 	wire.U64(c, &b.Versions)
 	wire.U64(c, &b.Uploads)

@@ -27,7 +27,7 @@ func (s *savedObject) Fields(c *wire.Codec) {
 	wire.Bool(c, &s.Own)
 	wire.Bool(c, &s.Implicit)
 	wire.U64(c, &s.Size)
-	wire.CodeObjectLock(c, &s.Lock)
+	s.Lock.Fields(c)
 }
 
 // setHeadersAndTags replaces the headers and the tags, but keeps the ACL. The ACL in the ObjectXattr of a

@@ -34,7 +34,7 @@ func (r *objectRecord) Fields(c *wire.Codec) {
 	wire.U64(c, &r.Version)
 	wire.I64(c, &r.Modified)
 	wire.I64(c, &r.Arrived)
-	wire.CodeObjectInfo(c, &r.Info)
+	r.Info.Fields(c)
 }
 
 // loadRecord returns the S3 metadata of a file or directory, corrected for changes by other

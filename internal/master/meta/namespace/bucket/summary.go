@@ -61,7 +61,7 @@ func (s *summary) Fields(c *wire.Codec) {
 	wire.U64(c, &s.Inode)
 	wire.U64(c, &s.Size)
 	wire.I64(c, &s.Modified)
-	wire.CodeObjectInfo(c, &s.Info)
+	s.Info.Fields(c)
 }
 
 // storeSummary writes the summary of the file at the path of a slot. It comes after storeRecord.

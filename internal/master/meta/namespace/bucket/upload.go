@@ -44,8 +44,8 @@ func (u *upload) Fields(c *wire.Codec) {
 	wire.U32(c, &u.EarlyNumber)
 	wire.U64(c, &u.EarlySize)
 	wire.U64(c, &u.Revision)
-	wire.CodeObjectInfo(c, &u.Info)
-	wire.CodeObjectLock(c, &u.Lock)
+	u.Info.Fields(c)
+	u.Lock.Fields(c)
 }
 
 func (u *upload) reply(id ashlar.Inode) *wire.Upload {
@@ -61,7 +61,7 @@ type part struct {
 func (p *part) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &p.Claimed)
-	wire.CodePart(c, &p.Part)
+	p.Part.Fields(c)
 }
 
 func (b *bucketOp) uploadKey(name string, id ashlar.Inode) []byte {
