@@ -54,7 +54,7 @@ func newMastering(t *testing.T) *mastering {
 	m.data = &layers{m: m, all: map[ashlar.LayerID]*layer{}}
 	m.env = meta.Env{
 		Now: 1000, Opens: m.opens, Placer: metatest.Groups(4), Space: metatest.Free{Total: 1 << 50, Left: 1 << 50},
-		CutDone: func(ashlar.LayerID, ashlar.Generation) bool { return m.frozen },
+		LayerChangeDone: func(ashlar.LayerID, ashlar.Generation) bool { return m.frozen },
 	}
 	meta.InitCluster(&m.mem, &meta.Cluster{ID: ashlar.ClusterID{1}, History: 1})
 	key.StoreNumber(&m.mem, key.PoolName("default"), uint32(1))
@@ -197,9 +197,9 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 		m.mem.Discard()
 		r, err = m.takeSnapshot(tx, o, *need)
 	}
-	if n := meta.AsNeedCut(err); n != nil {
+	if n := meta.AsNeedLayerChange(err); n != nil {
 		m.mem.Discard()
-		if err := namespace.BeginCut(&m.mem, n); err != nil {
+		if err := namespace.BeginLayerChange(&m.mem, n); err != nil {
 			return nil, err
 		}
 		m.mem.Commit()
@@ -209,7 +209,7 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 		m.frozen = true
 		defer func() { m.frozen = false }()
 		if r, _, err = meta.Evaluate(tx, &m.env, o); err == nil {
-			err = meta.Namespace.FinishCut(&m.mem, m.env.Now, n.Layer)
+			err = meta.Namespace.FinishLayerChange(&m.mem, m.env.Now, n.Layer)
 		}
 	}
 	m.mem.Commit()

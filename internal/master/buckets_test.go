@@ -252,12 +252,12 @@ func TestANewLeaderEndsTheLockWithItsFreeze(t *testing.T) {
 		was := g.put("f", wire.ObjectLock{})
 		set := &wire.SetObject{BucketRef: testBucket, Key: "f", SetLegalHold: true, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}}
 		o := &wire.Operation{Session: g.Session(), Seq: 500, Lowest: 400, Cred: root, If: new(wire.Precondition), Body: set}
-		need := &meta.NeedCut{Inode: was.Inode, Layer: was.Data.Layer, Gen: was.Data.Gen + 1, Freeze: true, Op: o}
-		if err := g.lead().Change(g.c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { return "", namespace.BeginCut(tx, need) }); err != nil {
+		need := &meta.NeedLayerChange{Inode: was.Inode, Layer: was.Data.Layer, Gen: was.Data.Gen + 1, Freeze: true, Op: o}
+		if err := g.lead().Change(g.c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { return "", namespace.BeginLayerChange(tx, need) }); err != nil {
 			t.Fatal(err)
 		}
 		tx := &readTx{store: g.lead().m.store}
-		eventually(t, "the freeze is over", func() bool { _, pending := tx.Get(key.Cut(need.Layer)); return !pending })
+		eventually(t, "the freeze is over", func() bool { _, pending := tx.Get(key.LayerChange(need.Layer)); return !pending })
 		if got := g.object(&wire.GetObject{BucketRef: testBucket, Key: "f"}); got.Lock != set.Lock || got.Data.Layer == need.Layer {
 			t.Errorf("%+v", got)
 		}

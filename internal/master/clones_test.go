@@ -66,16 +66,16 @@ func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
 		o := &wire.Operation{
 			Session: conn.Session(), Seq: 500, Lowest: 400, Cred: root, Body: &wire.Clone{Source: e.Attr.Inode, Parent: dir, Name: "g"},
 		}
-		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Freeze: true, Op: o}
+		need := &meta.NeedLayerChange{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Freeze: true, Op: o}
 		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { // by the leader before
-			return "", namespace.BeginCut(tx, need)
+			return "", namespace.BeginLayerChange(tx, need)
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		tx := &readTx{store: l.m.store}
 		h.give(dir, wire.LeaseNone, false)
-		eventually(t, "the freeze is over", func() bool { _, pending := tx.Get(key.Cut(e.Object.Layer)); return !pending })
+		eventually(t, "the freeze is over", func() bool { _, pending := tx.Get(key.LayerChange(e.Object.Layer)); return !pending })
 		if _, kept := tx.Get(key.Result(o.Session, o.Seq)); !kept {
 			t.Fatal("the layer is frozen and its operation is not done")
 		}

@@ -63,7 +63,7 @@ func (c *cuts) end(layer ashlar.LayerID) {
 
 // cut makes a cut that an operation needs, or waits for the one that is being
 // made; the operation is then evaluated again.
-func (l *lead) cut(ctx context.Context, need *meta.NeedCut, o *wire.Operation) error {
+func (l *lead) cut(ctx context.Context, need *meta.NeedLayerChange, o *wire.Operation) error {
 	k := l.cuts.join(need.Layer, func() {
 		l.Go(func() { defer l.cuts.end(need.Layer); l.makeCut(need, o) })
 	})
@@ -81,12 +81,12 @@ func (l *lead) cut(ctx context.Context, need *meta.NeedCut, o *wire.Operation) e
 // and generation, or the layer over the frozen one (I-10), as the result of the operation that began it: o, or,
 // if the cut is pending already, the one that is logged with it. That may be
 // with a leader before: its client has not been answered and tries again here.
-func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
+func (l *lead) makeCut(need *meta.NeedLayerChange, o *wire.Operation) {
 	if need.Pending {
 		// It may have ended, and another begun, since that was read; now only
 		// this goroutine can end it.
 		var err error
-		need, err = leader.Query(l, func(tx meta.Tx) (*meta.NeedCut, error) { return pendingCut(tx, need.Layer) })
+		need, err = leader.Query(l, func(tx meta.Tx) (*meta.NeedLayerChange, error) { return pendingCut(tx, need.Layer) })
 		if err != nil || need == nil {
 			l.info.LogFailure("cannot look up a pending truncation or snapshot of a file", err)
 			return
@@ -102,7 +102,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 			if l.leasing.BeforeCut(tx, o, need) != nil || l.superseded(o) || leasing.Outdated(tx, o) {
 				return "", ashlar.E("begin truncation or snapshot", ashlar.Busy, "", nil)
 			}
-			return fmt.Sprintf("cut of layer %d begins", need.Layer), meta.BeginCut(tx, need)
+			return fmt.Sprintf("cut of layer %d begins", need.Layer), meta.BeginLayerChange(tx, need)
 		})
 		if err != nil {
 			if k := ashlar.KindOf(err); k != ashlar.WrongGeneration && k != ashlar.Busy && k != ashlar.Fenced {
@@ -140,7 +140,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 // finishCut ends a cut that every group has made. The operation that needed it
 // is evaluated in the same batch: between the two others would see the file
 // cut and could make it longer, and it would be cut a second time (I-3).
-func (l *lead) finishCut(need *meta.NeedCut) error {
+func (l *lead) finishCut(need *meta.NeedLayerChange) error {
 	r := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		now, err := pendingCut(tx, need.Layer)
 		if err != nil || now == nil || now.Gen != need.Gen {
@@ -148,7 +148,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 		}
 		note := fmt.Sprintf("cut of layer %d is done", need.Layer)
 		done := *env
-		done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
+		done.LayerChangeDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
 			return layer == need.Layer && gen == need.Gen
 		}
 		if o := need.Op; o != nil && (leasing.LocksObject(o) || !l.replacesLate(tx, need)) {
@@ -162,7 +162,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 				note += "\n" + said
 			}
 		}
-		if err = meta.FinishCut(tx, &done, need); err != nil {
+		if err = meta.FinishLayerChange(tx, &done, need); err != nil {
 			tx.Rollback()
 		}
 		return nil, note, err
@@ -176,18 +176,18 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 
 // replacesLate reports whether a cut is for a superseded or outdated operation that replaces another file
 // or an object. It stops only the writes to its own file, so the target may have newer data (I-7).
-func (l *lead) replacesLate(tx meta.Tx, need *meta.NeedCut) bool {
+func (l *lead) replacesLate(tx meta.Tx, need *meta.NeedLayerChange) bool {
 	_, _, discards := wire.Discards(need.Op.Body)
 	return (need.Freeze && discards || wire.UsesPosition(need.Op.Body)) && (l.superseded(need.Op) || leasing.Outdated(tx, need.Op))
 }
 
 // pendingCut returns the cut of a layer that is logged and not done, nil if
 // there is none.
-func pendingCut(tx meta.Tx, layer ashlar.LayerID) (*meta.NeedCut, error) {
-	if !namespace.CutIsPending(tx, layer) {
+func pendingCut(tx meta.Tx, layer ashlar.LayerID) (*meta.NeedLayerChange, error) {
+	if !namespace.LayerChangeIsPending(tx, layer) {
 		return nil, nil
 	}
-	all, err := namespace.Cuts(tx, key.VolumePartition)
+	all, err := namespace.LayerChanges(tx, key.VolumePartition)
 	for _, n := range all {
 		if n.Layer == layer {
 			return n, nil
@@ -230,7 +230,9 @@ func (l *lead) sendCut(c *wire.Cut) {
 // continueCuts resumes the logged cuts that no request waits for, such as those
 // of an earlier leader.
 func (l *lead) continueCuts(context.Context) error {
-	pending, err := leader.Query(l, func(tx meta.Tx) ([]*meta.NeedCut, error) { return namespace.Cuts(tx, key.VolumePartition) })
+	pending, err := leader.Query(l, func(tx meta.Tx) ([]*meta.NeedLayerChange, error) {
+		return namespace.LayerChanges(tx, key.VolumePartition)
+	})
 	if err != nil {
 		return err
 	}

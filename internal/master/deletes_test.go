@@ -96,9 +96,9 @@ func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
 		conn := c.dial("client")
 		e := c.makeFile(conn, c.makeVolume(conn), "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
-		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
+		need := &meta.NeedLayerChange{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
 		err := c.leader().master.lead.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
-			return "", namespace.BeginCut(tx, need)
+			return "", namespace.BeginLayerChange(tx, need)
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -127,7 +127,7 @@ func TestATruncateIsDoneWithItsCut(t *testing.T) {
 			Body: &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000},
 		}
 		tx := &readTx{store: l.m.store}
-		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
+		need := &meta.NeedLayerChange{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
 		l.makeCut(need, o)
 		if _, kept := tx.Get(key.Result(id, o.Seq)); !kept {
 			t.Fatal("the cut is done and its operation is not")
@@ -150,7 +150,7 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 		h, conn := c.holder("holder"), c.dial("client")
 		e := c.makeFile(conn, c.makeVolume(conn), "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
-		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
+		need := &meta.NeedLayerChange{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
 		h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: e.Attr.Inode, Mode: wire.LeaseExclusive})
 		l, cut := c.leader().master.lead.Load(), &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000}
 		done := make(chan struct{})
@@ -166,7 +166,7 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 				return len(h.asked()) > 0
 			}
 		})
-		if _, begun := (&readTx{store: l.m.store}).Get(key.Cut(e.Object.Layer)); begun {
+		if _, begun := (&readTx{store: l.m.store}).Get(key.LayerChange(e.Object.Layer)); begun {
 			t.Error("it was begun")
 		}
 		cutting := c.begin(conn, cut, e)
@@ -191,15 +191,15 @@ func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
 			Session: conn.Session(), Generation: 1, Seq: 500, Lowest: 400, Cred: root,
 			Body: &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000},
 		}
-		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000, Op: o}
+		need := &meta.NeedLayerChange{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000, Op: o}
 		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { // by the leader before
-			return "", namespace.BeginCut(tx, need)
+			return "", namespace.BeginLayerChange(tx, need)
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		tx := &readTx{store: l.m.store}
-		eventually(t, "the cut is over", func() bool { _, pending := tx.Get(key.Cut(e.Object.Layer)); return !pending })
+		eventually(t, "the cut is over", func() bool { _, pending := tx.Get(key.LayerChange(e.Object.Layer)); return !pending })
 		if _, kept := tx.Get(key.Result(o.Session, o.Seq)); !kept {
 			t.Fatal("the cut is done and its operation is not: a retry would cut again")
 		}
@@ -225,7 +225,7 @@ func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 		})
 		answer := c.begin(conn, &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000}, &wire.Entry{})
 		tx := &readTx{store: l.m.store}
-		eventually(t, "a cut", func() bool { _, ok := tx.Get(key.Cut(e.Object.Layer)); return ok })
+		eventually(t, "a cut", func() bool { _, ok := tx.Get(key.LayerChange(e.Object.Layer)); return ok })
 		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { return "", session.Close(tx, conn.Session()) })
 		if err != nil {
 			t.Error(err)

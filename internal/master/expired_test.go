@@ -42,7 +42,7 @@ func TestALeaseRequestIsRepeatedIfItsSessionExpiresDuringAFreeze(t *testing.T) {
 		var e wire.Entry
 		answer := c.begin(writer.Conn, &wire.AcquireLease{Inode: f.Attr.Inode, Mode: wire.LeaseExclusive}, &e)
 		tx := &readTx{store: c.leader().master.store}
-		eventually(t, "a freeze", func() bool { _, ok := tx.Get(key.Cut(f.Object.Layer)); return ok })
+		eventually(t, "a freeze", func() bool { _, ok := tx.Get(key.LayerChange(f.Object.Layer)); return ok })
 		c.expireSession(writer.Conn)
 		release()
 		ended(t, "the lease request", answer)

@@ -15,7 +15,7 @@ import (
 )
 
 // joinAll is join for several layers. If a cut of any of them is under way, it returns that and starts nothing.
-func (c *cuts) joinAll(needs []*meta.NeedCut, start func()) *cutting {
+func (c *cuts) joinAll(needs []*meta.NeedLayerChange, start func()) *cutting {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range needs {
@@ -31,9 +31,9 @@ func (c *cuts) joinAll(needs []*meta.NeedCut, start func()) *cutting {
 }
 
 // freezeTogether is cut for a namespace.NeedFreezes.
-func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedCut, o *wire.Operation) error {
+func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedLayerChange, o *wire.Operation) error {
 	// One image that cannot be frozen would stop the writes to all others.
-	if slices.ContainsFunc(needs, func(n *meta.NeedCut) bool { return !l.canCut(n) }) {
+	if slices.ContainsFunc(needs, func(n *meta.NeedLayerChange) bool { return !l.canCut(n) }) {
 		return ashlar.E("snapshot images", ashlar.IO, "", errors.New("a placement group of an image is unavailable; run `ashlar status`, follow its advice, and then try again"))
 	}
 	var failure error
@@ -56,14 +56,14 @@ func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedCut, o *wir
 }
 
 // makeFreezes is makeCut for freezes that begin and end together. After an error, continueCuts ends them.
-func (l *lead) makeFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
+func (l *lead) makeFreezes(needs []*meta.NeedLayerChange, o *wire.Operation) error {
 	_, err := l.do(l.ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
 		// Since the evaluation, a lease may have been granted, or the client may have abandoned o.
 		if l.leasing.BeforeFreezes(o, needs) != nil || l.superseded(o) {
 			return nil, "", ashlar.E("begin snapshots", ashlar.Busy, "", nil)
 		}
 		for _, n := range needs {
-			if err := namespace.BeginCut(tx, n); err != nil {
+			if err := namespace.BeginLayerChange(tx, n); err != nil {
 				tx.Rollback()
 				return nil, "", err
 			}
@@ -99,12 +99,12 @@ func (l *lead) makeFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 }
 
 // finishFreezes evaluates the operation and ends its freezes in one batch. After a *leasing.Recall they still last.
-func (l *lead) finishFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
+func (l *lead) finishFreezes(needs []*meta.NeedLayerChange, o *wire.Operation) error {
 	var refusal error
 	_, err := l.do(l.ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		done := *env
-		done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
-			return slices.ContainsFunc(needs, func(n *meta.NeedCut) bool { return n.Layer == layer && n.Gen == gen })
+		done.LayerChangeDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
+			return slices.ContainsFunc(needs, func(n *meta.NeedLayerChange) bool { return n.Layer == layer && n.Gen == gen })
 		}
 		var note string
 		if _, note, refusal = l.leasing.Evaluate(tx, &done, o); refusal != nil {
@@ -114,7 +114,7 @@ func (l *lead) finishFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 			return nil, "", refusal
 		}
 		for _, n := range needs {
-			if err := meta.Namespace.FinishCut(tx, env.Timestamp(), n.Layer); err != nil {
+			if err := meta.Namespace.FinishLayerChange(tx, env.Timestamp(), n.Layer); err != nil {
 				tx.Rollback()
 				return nil, "", err
 			}

@@ -133,7 +133,7 @@ func TestTheCutOfAnAbandonedOperationDoesNotRemoveLaterWrites(t *testing.T) {
 					o.Body = &wire.Clone{Source: source.Attr.Inode, Parent: dir, Name: "f", Replace: true}
 				}
 				_, err := l.do(c.ctx(), l.request(o))
-				need := meta.AsNeedCut(err)
+				need := meta.AsNeedLayerChange(err)
 				if need == nil {
 					t.Fatalf("the operation needs no cut: %v", err)
 				}
@@ -142,7 +142,7 @@ func TestTheCutOfAnAbandonedOperationDoesNotRemoveLaterWrites(t *testing.T) {
 				}
 				if need.Freeze { // the source's freeze does not delay writes to the target
 					need.Op, need.Pending = o, true
-					c.change(func(tx meta.Tx, _ *meta.Env) error { return namespace.BeginCut(tx, need) })
+					c.change(func(tx meta.Tx, _ *meta.Env) error { return namespace.BeginLayerChange(tx, need) })
 				}
 				if err := l.cut(c.ctx(), need, o); err != nil {
 					t.Fatal(err)

@@ -165,7 +165,7 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 			mayBeApplied = true
 			continue
 		}
-		need := meta.AsNeedCut(err)
+		need := meta.AsNeedLayerChange(err)
 		if need == nil {
 			if mayBeApplied && errors.Is(err, ashlar.NoSession) && !wire.Outlives(o.Body) {
 				// The session was lost meanwhile. A plain refusal would say that

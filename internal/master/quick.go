@@ -84,7 +84,7 @@ func (l *lead) changeNow(r *rpc.Request, o *wire.Operation) bool {
 	}
 	q := l.request(o)
 	q.then = func(a answer) {
-		if meta.AsNeedCut(a.err) == nil && leasing.AsRecall(a.err) == nil && meta.AsLapsedHolder(a.err) == nil && (!a.bare || l.confirmed()) {
+		if meta.AsNeedLayerChange(a.err) == nil && leasing.AsRecall(a.err) == nil && meta.AsLapsedHolder(a.err) == nil && (!a.bare || l.confirmed()) {
 			r.Answer(l.show(r, a.reply, a.err))
 			return
 		}

@@ -38,10 +38,10 @@ func (l *lead) limitNextLayout(context.Context) (more bool, err error) {
 // limitLayout recalls all leases on a file, so that its size includes every write, and begins a cut at
 // that size. No client gets a lease until the cut is done.
 func (l *lead) limitLayout(ino ashlar.Inode) error {
-	var need *meta.NeedCut
+	var need *meta.NeedLayerChange
 	// The store may not have the commit yet that has queued the file.
 	err := l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (_ string, err error) {
-		need, err = namespace.LimitCut(tx, ino)
+		need, err = namespace.NeedLayoutLimit(tx, ino)
 		return "", err
 	})
 	if err != nil || need == nil || !l.canCut(need) {
@@ -54,11 +54,11 @@ func (l *lead) limitLayout(ino ashlar.Inode) error {
 	}
 	defer end()
 	err = l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		need, err := namespace.LimitCut(tx, ino)
+		need, err := namespace.NeedLayoutLimit(tx, ino)
 		if err != nil || need == nil || l.leases.Blocked(0, inos, wire.LeaseNone) || leasing.CheckChange(tx, nil, ino) != nil {
 			return "", err
 		}
-		return fmt.Sprintf("cut of layer %d begins, to limit its layout", need.Layer), namespace.BeginCut(tx, need)
+		return fmt.Sprintf("cut of layer %d begins, to limit its layout", need.Layer), namespace.BeginLayerChange(tx, need)
 	})
 	if err == nil {
 		l.wakeups.Cuts.Notify()
@@ -68,7 +68,7 @@ func (l *lead) limitLayout(ino ashlar.Inode) error {
 
 // canCut reports whether all groups of a cut have a primary. Otherwise the cut would block the whole
 // file until they have.
-func (l *lead) canCut(need *meta.NeedCut) bool {
+func (l *lead) canCut(need *meta.NeedLayerChange) bool {
 	return !slices.ContainsFunc(need.Cuts, func(c wire.Cut) bool {
 		_, addr, gone := leader.Primary(l, c.Group)
 		return addr == "" && !gone

@@ -90,9 +90,9 @@ func (d *discard) wantSize(want uint64) {
 	}
 }
 
-func (d *discard) needCut() *meta.NeedCut {
+func (d *discard) needCut() *meta.NeedLayerChange {
 	_, err := d.lead().do(d.ctx(), d.lead().request(&d.op))
-	need := meta.AsNeedCut(err)
+	need := meta.AsNeedLayerChange(err)
 	if need == nil {
 		d.t.Fatalf("the operation needs no cut: %v", err)
 	}
@@ -146,10 +146,10 @@ func TestACutDoesNotBeginAfterAnotherClientsWrite(t *testing.T) {
 
 // I-7
 func TestACloneDoesNotReplaceWritesMadeDuringItsFreeze(t *testing.T) {
-	for name, finish := range map[string]func(*discard, *meta.NeedCut) error{
-		"from memory": func(d *discard, need *meta.NeedCut) error { return d.lead().finishCut(need) },
-		"from its record": func(d *discard, need *meta.NeedCut) error {
-			stored, err := leader.Query(d.lead(), func(tx meta.Tx) (*meta.NeedCut, error) { return pendingCut(tx, need.Layer) })
+	for name, finish := range map[string]func(*discard, *meta.NeedLayerChange) error{
+		"from memory": func(d *discard, need *meta.NeedLayerChange) error { return d.lead().finishCut(need) },
+		"from its record": func(d *discard, need *meta.NeedLayerChange) error {
+			stored, err := leader.Query(d.lead(), func(tx meta.Tx) (*meta.NeedLayerChange, error) { return pendingCut(tx, need.Layer) })
 			if err != nil || stored.Op.If != nil {
 				d.t.Fatalf("an older master cannot read the record: %v", err)
 			}
@@ -161,7 +161,7 @@ func TestACloneDoesNotReplaceWritesMadeDuringItsFreeze(t *testing.T) {
 			testDiscards(t, []string{"Clone", "CloneInto"}, func(t *testing.T, d *discard) {
 				need := d.needCut()
 				d.lead().cuts.join(need.Layer, func() {}) // the test drives the freeze
-				d.change(func(tx meta.Tx, _ *meta.Env) error { return namespace.BeginCut(tx, need) })
+				d.change(func(tx meta.Tx, _ *meta.Env) error { return namespace.BeginLayerChange(tx, need) })
 				d.write(200)
 				if err := finish(d, need); err != nil {
 					t.Fatal(err)

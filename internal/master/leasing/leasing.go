@@ -135,7 +135,7 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 			err = t.prepareWrite(tx, e.Attr.Inode)
 		}
 	}
-	if n := meta.AsNeedCut(err); n != nil {
+	if n := meta.AsNeedLayerChange(err); n != nil {
 		if err := t.BeforeCut(tx, o, n); err != nil {
 			return nil, "", err
 		}

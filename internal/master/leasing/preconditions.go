@@ -125,7 +125,7 @@ func (p *Preconditions) admit(tx CheckedTx, o *wire.Operation, current wire.Prec
 	}
 	p.release(func(r *reservation) bool { return r.session == o.Session && r.seq < o.Lowest })
 	_, atime := o.Body.(*wire.Accessed)
-	cut := meta.AsNeedCut(err)
+	cut := meta.AsNeedLayerChange(err)
 	if o.Seq == 0 || atime || AsRecall(err) != nil || cut != nil && cut.Pending {
 		return nil
 	}
@@ -199,7 +199,7 @@ func (p *Preconditions) collect(tx Tx, env *meta.Env, o *wire.Operation) (reply 
 
 // checkReservations returns a *Recall if an operation changes an inode, object or volume that is reserved
 // for another one. p.mu must be held.
-func (p *Preconditions) checkReservations(tx CheckedTx, o *wire.Operation, inos []ashlar.Inode, cut *meta.NeedCut) error {
+func (p *Preconditions) checkReservations(tx CheckedTx, o *wire.Operation, inos []ashlar.Inode, cut *meta.NeedLayerChange) error {
 	for _, r := range p.reserved {
 		isReserved := func(ino ashlar.Inode) bool { return slices.Contains(r.inodes, ino) }
 		inVolume := func(ino ashlar.Inode) bool { return namespace.VolumeOfInode(tx, ino) == r.pause.volume }

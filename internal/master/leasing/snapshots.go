@@ -75,7 +75,7 @@ func (t *Tables) Raisable(tx meta.Tx, inos []ashlar.Inode) []ashlar.Inode {
 }
 
 // prepareWrite is called before an exclusive lease is granted on request. It returns a *Recall during a pause,
-// and a *meta.NeedCut if the data must be frozen first.
+// and a *meta.NeedLayerChange if the data must be frozen first.
 func (t *Tables) prepareWrite(tx meta.Tx, ino ashlar.Inode) error {
 	switch limits, pause := t.limits(tx, ino); {
 	case pause != nil:
@@ -87,7 +87,7 @@ func (t *Tables) prepareWrite(tx meta.Tx, ino ashlar.Inode) error {
 }
 
 // BeforeCut returns a *Recall if a cut that an operation needs cannot begin yet.
-func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedCut) error {
+func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedLayerChange) error {
 	if err := CheckChange(tx, o.Body, n.Inode); err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedCut) error
 
 // BeforeFreezes is BeforeCut for the images of a namespace.NeedFreezes. It recalls the leases on all of them
 // together, so that no owner gets its lease back while another is waited for.
-func (t *Tables) BeforeFreezes(o *wire.Operation, needs []*meta.NeedCut) error {
+func (t *Tables) BeforeFreezes(o *wire.Operation, needs []*meta.NeedLayerChange) error {
 	var inos []ashlar.Inode
 	for _, n := range needs {
 		inos = append(inos, n.Inode)

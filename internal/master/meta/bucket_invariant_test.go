@@ -69,7 +69,7 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 			c.wrong("%s has outlived its version", key.String(k))
 		}
 	}
-	if kind < key.KindHold || kind > key.KindEndedUpload {
+	if kind < key.KindProtection || kind > key.KindEndedUpload {
 		return
 	}
 	first := ashlar.Inode(key.Tail64(k, 0))
@@ -77,7 +77,7 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 		b.indexed[bucketIndex{first, kind}]++
 	}
 	switch key.VersionSince(d, 1, 2); kind {
-	case key.KindHold:
+	case key.KindProtection:
 		var h holdRecord
 		wire.U32(d, &h.entries)
 		wire.Bool(d, &h.root)

@@ -55,9 +55,9 @@ func (w *bucketWorld) rollBack(to uint64) (safety uint64, err error) {
 	for step := snapshot.RollbackMore; step != snapshot.RollbackEnded; {
 		step, err = meta.ContinueRollback(w.view(), &w.env, w.volume(), 5)
 		w.background(err)
-		cuts, err := namespace.Cuts(&w.mem, key.VolumePartition)
+		cuts, err := namespace.LayerChanges(&w.mem, key.VolumePartition)
 		for _, n := range cuts {
-			w.background(meta.Namespace.FinishCut(&w.mem, w.env.Now, n.Layer))
+			w.background(meta.Namespace.FinishLayerChange(&w.mem, w.env.Now, n.Layer))
 		}
 		w.background(err)
 	}

@@ -54,12 +54,12 @@ func (w *bucketWorld) fatalf(format string, args ...any) {
 // try evaluates an operation as the leader does, with the cut that it needs.
 func (w *bucketWorld) try(body wire.Message) (wire.Message, error) {
 	reply, err := w.do(body)
-	if need := meta.AsNeedCut(err); need != nil {
-		w.background(namespace.BeginCut(&w.mem, need))
+	if need := meta.AsNeedLayerChange(err); need != nil {
+		w.background(namespace.BeginLayerChange(&w.mem, need))
 		w.cut = true
 		reply, err = w.do(body)
 		w.cut = false
-		w.background(meta.Namespace.FinishCut(&w.mem, w.env.Now, need.Layer))
+		w.background(meta.Namespace.FinishLayerChange(&w.mem, w.env.Now, need.Layer))
 		if ashlar.KindOf(err) == ashlar.NotReady { // the cut has separated the file from a snapshot
 			return w.try(body)
 		}

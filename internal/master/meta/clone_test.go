@@ -25,11 +25,11 @@ func TestTheDepthOfAStackIsLimited(t *testing.T) {
 	}
 	clone := func(name string) error {
 		_, err := w.do(&wire.Clone{Source: e.Attr.Inode, Parent: w.root, Name: name})
-		n := meta.AsNeedCut(err)
+		n := meta.AsNeedLayerChange(err)
 		if n == nil {
 			return err
 		}
-		if err := namespace.BeginCut(&w.mem, n); err != nil {
+		if err := namespace.BeginLayerChange(&w.mem, n); err != nil {
 			return err
 		}
 		_, err = w.do(&wire.Clone{Source: e.Attr.Inode, Parent: w.root, Name: name})
@@ -64,7 +64,7 @@ func TestACutIsMadeInEveryGroupThatTheFileHasByThen(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = w.do(&wire.Clone{Source: e.Attr.Inode, Parent: w.root, Name: "clone"})
-	n := meta.AsNeedCut(err)
+	n := meta.AsNeedLayerChange(err)
 	if n == nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestACutIsMadeInEveryGroupThatTheFileHasByThen(t *testing.T) {
 		t.Fatal(err)
 	}
 	groups := r.(*wire.Entry).Object.Layout.AllGroups()
-	if err := namespace.BeginCut(&w.mem, n); err != nil {
+	if err := namespace.BeginLayerChange(&w.mem, n); err != nil {
 		t.Fatal(err)
 	}
 	if len(groups) < 2 || len(n.Cuts) != len(groups) {

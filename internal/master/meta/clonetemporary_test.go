@@ -15,8 +15,8 @@ func TestTemporaryClonesAreReadOnlyLimitedAndReaped(t *testing.T) {
 	w.cut = true
 	do := func(m wire.Message) (*wire.Entry, error) {
 		r, err := w.do(m)
-		if n := meta.AsNeedCut(err); n != nil {
-			if err := namespace.BeginCut(&w.mem, n); err != nil {
+		if n := meta.AsNeedLayerChange(err); n != nil {
+			if err := namespace.BeginLayerChange(&w.mem, n); err != nil {
 				t.Fatal(err)
 			}
 			r, err = w.do(m)

@@ -247,17 +247,17 @@ func (w *world) background(a args) (string, bool) {
 		w.mem.Delete(key.Deletion(ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer"))))
 	case "begin-cut":
 		i := w.load(w.at(a.str("path")))
-		err = namespace.BeginCut(&w.mem, &namespace.NeedCut{
+		err = namespace.BeginLayerChange(&w.mem, &namespace.NeedLayerChange{
 			Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: i.Object.Gen + 1 - ashlar.Generation(a.num("old")), Size: a.num("size"),
 		})
 	case "begin-freeze":
 		i := w.load(w.at(a.str("path")))
-		n := &namespace.NeedCut{Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: i.Object.Gen + 1, Freeze: true}
-		if err = namespace.BeginCut(&w.mem, n); err == nil {
+		n := &namespace.NeedLayerChange{Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: i.Object.Gen + 1, Freeze: true}
+		if err = namespace.BeginLayerChange(&w.mem, n); err == nil {
 			w.frozen = i.Object.Layer
 		}
 	case "end-freeze": // whose operation came to nothing
-		err = meta.Namespace.FinishCut(&w.mem, w.env.Now, w.frozen)
+		err = meta.Namespace.FinishLayerChange(&w.mem, w.env.Now, w.frozen)
 	case "merges":
 		var ms []namespace.Merging
 		ms, _, err = namespace.Merges(&w.mem, 0, 100)
@@ -273,10 +273,10 @@ func (w *world) background(a args) (string, bool) {
 	case "cut-done":
 		w.cut = a.str("is") != "false"
 	case "finish-cut":
-		err = meta.Namespace.FinishCut(&w.mem, w.env.Now, w.load(w.at(a.str("path"))).Object.Layer)
+		err = meta.Namespace.FinishLayerChange(&w.mem, w.env.Now, w.load(w.at(a.str("path"))).Object.Layer)
 	case "cuts":
-		var cuts []*namespace.NeedCut
-		cuts, err = namespace.Cuts(&w.mem, key.VolumePartition)
+		var cuts []*namespace.NeedLayerChange
+		cuts, err = namespace.LayerChanges(&w.mem, key.VolumePartition)
 		for _, n := range cuts {
 			out += showError(n) + "\n"
 		}

@@ -48,8 +48,8 @@ type (
 	Placer = namespace.Placer
 	// Space tells a pool's space.
 	Space = namespace.Space
-	// NeedCut is the error of an operation that waits for a cut (I-10).
-	NeedCut = namespace.NeedCut
+	// NeedLayerChange is the error of an operation that waits for a cut (I-10).
+	NeedLayerChange = namespace.NeedLayerChange
 )
 
 // Namespace evaluates operations on files, buckets, snapshots and the trash. It keeps no state.
@@ -68,9 +68,9 @@ type Env struct {
 	Space  Space
 	// Discarded is as in namespace.Env.
 	Discarded *namespace.Discarded
-	// CutDone tells whether every group of a layer has recorded a generation
+	// LayerChangeDone tells whether every group of a layer has recorded a generation
 	// and cut; nil for no.
-	CutDone func(ashlar.LayerID, ashlar.Generation) bool
+	LayerChangeDone func(ashlar.LayerID, ashlar.Generation) bool
 	// Together has new files lie together with others of their client.
 	Together bool
 	// Uptime is the time for which the cluster has had a leader, in nanoseconds. It never jumps forward.
@@ -105,7 +105,7 @@ func (e *Env) Timestamp() int64 { return e.Now - e.Ahead }
 // When err is not nil, tx holds no write but the kept result of a change whose
 // refusal is a result (EEXIST); the caller proposes tx's writes either way. Of
 // an error of kind ashlar.Corrupt it discards them: a record is damaged. A
-// *NeedCut asks for a cut, and a *lock.LapsedHolder for the removal of a tenant; see there.
+// *NeedLayerChange asks for a cut, and a *lock.LapsedHolder for the removal of a tenant; see there.
 func Evaluate(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note string, err error) {
 	s, err := session.Live(tx, o.Session)
 	if err != nil {
@@ -163,7 +163,7 @@ func evaluate(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) 
 
 func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) {
 	ns := namespace.Env{
-		Now: env.Timestamp(), Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together,
+		Now: env.Timestamp(), Opens: env.Opens, Placer: env.Placer, Space: env.Space, LayerChangeDone: env.LayerChangeDone, Together: env.Together,
 		Uptime: env.Uptime, StepsMax: env.StepsMax, Quotas: env.Quotas, Summarize: env.Summarize,
 		Spreader: env.Spreader, Outgrown: env.Outgrown, Sealed: env.Sealed,
 		TrashRetention: env.TrashRetention, Discarded: env.Discarded,
@@ -205,8 +205,8 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	return env.Cluster(tx, env.Now, o.Body)
 }
 
-// AsNeedCut returns the NeedCut in an error's chain, nil if there is none.
-func AsNeedCut(err error) *NeedCut {
-	n, _ := errors.AsType[*NeedCut](err)
+// AsNeedLayerChange returns the NeedLayerChange in an error's chain, nil if there is none.
+func AsNeedLayerChange(err error) *NeedLayerChange {
+	n, _ := errors.AsType[*NeedLayerChange](err)
 	return n
 }

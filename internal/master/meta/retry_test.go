@@ -71,19 +71,19 @@ func TestARefusalToBeRetriedIsNotKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = w.change(4, 4, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 10})
-	n := meta.AsNeedCut(err)
+	n := meta.AsNeedLayerChange(err)
 	if n == nil {
-		t.Fatalf("want a NeedCut, got %v", err)
+		t.Fatalf("want a NeedLayerChange, got %v", err)
 	}
 	if !errors.Is(err, ashlar.NotReady) {
 		t.Errorf("a client would not retry %v", err)
 	}
 	if len(w.mem.Batch()) != 0 {
-		t.Error("a NeedCut wrote something")
+		t.Error("a NeedLayerChange wrote something")
 	}
 	w.cut = true
 	_, err = w.change(4, 4, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 10})
-	if meta.AsNeedCut(err) == nil {
+	if meta.AsNeedLayerChange(err) == nil {
 		t.Fatalf("a cut that was not begun counts as done: %v", err)
 	}
 }

@@ -38,7 +38,7 @@ func newWorld(t testing.TB) *world {
 	w := &world{opens: metatest.Opens{}}
 	w.env = meta.Env{
 		Now: 1000, Opens: w.opens, Placer: metatest.Groups(8), Space: metatest.Free{Total: 1 << 40, Left: 1 << 39},
-		CutDone: func(ashlar.LayerID, ashlar.Generation) bool { return w.cut },
+		LayerChangeDone: func(ashlar.LayerID, ashlar.Generation) bool { return w.cut },
 	}
 	meta.InitCluster(&w.mem, &meta.Cluster{ID: ashlar.ClusterID{1}, History: 1})
 	key.StoreNumber(&w.mem, key.PoolName("default"), uint32(1))
@@ -206,7 +206,7 @@ func show(reply wire.Message) string {
 }
 
 func showError(err error) string {
-	if n := meta.AsNeedCut(err); n != nil {
+	if n := meta.AsNeedLayerChange(err); n != nil {
 		var b strings.Builder
 		if n.Freeze {
 			fmt.Fprintf(&b, "need freeze of layer %d at gen %d pending=%v", short(n.Layer), n.Gen, n.Pending)

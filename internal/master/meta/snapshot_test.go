@@ -70,22 +70,22 @@ func (w *snapshotWorld) do(m wire.Message) (wire.Message, error) {
 			env.Sealed = s.ID
 			return w.evaluate(env, m)
 		}
-		n := meta.AsNeedCut(err)
+		n := meta.AsNeedLayerChange(err)
 		if n == nil {
 			return reply, err
 		}
-		w.check(namespace.BeginCut(w.tx, n))
+		w.check(namespace.BeginLayerChange(w.tx, n))
 		w.cut(n)
 		env := w.env
-		env.CutDone = func(l ashlar.LayerID, _ ashlar.Generation) bool { return l == n.Layer }
+		env.LayerChangeDone = func(l ashlar.LayerID, _ ashlar.Generation) bool { return l == n.Layer }
 		reply, err = w.evaluate(env, m)
-		if w.check(meta.Namespace.FinishCut(w.tx, w.env.Now, n.Layer)); !errors.Is(err, ashlar.NotReady) {
+		if w.check(meta.Namespace.FinishLayerChange(w.tx, w.env.Now, n.Layer)); !errors.Is(err, ashlar.NotReady) {
 			return reply, err
 		}
 	}
 }
 
-func (w *snapshotWorld) cut(n *namespace.NeedCut) {
+func (w *snapshotWorld) cut(n *namespace.NeedLayerChange) {
 	text := w.content[n.Layer]
 	if w.content[n.Layer] = text[:min(uint64(len(text)), n.Size)]; n.Freeze {
 		w.content[n.Layer] = "frozen"
@@ -132,11 +132,11 @@ func (w *snapshotWorld) background(limit int) (more bool) {
 			more = true
 		}
 	}
-	cuts, err := namespace.Cuts(w.tx, key.VolumePartition)
+	cuts, err := namespace.LayerChanges(w.tx, key.VolumePartition)
 	w.check(err)
 	for _, n := range cuts {
 		w.cut(n)
-		w.check(meta.Namespace.FinishCut(w.tx, w.env.Now, n.Layer))
+		w.check(meta.Namespace.FinishLayerChange(w.tx, w.env.Now, n.Layer))
 	}
 	xattrs, err := namespace.DeleteLeftXattrs(w.tx)
 	w.check(err)
@@ -414,11 +414,11 @@ func TestASnapshotKeepsAFileThatIsDeletedDuringAFreeze(t *testing.T) {
 	f := w.make(root, "f", ashlar.TypeFile)
 	w.write(f, "data")
 	s := w.take(&wire.CreateSnapshot{Volume: w.volume.ID})
-	freeze := meta.AsNeedCut(namespace.Unshare(w.tx, f))
-	w.check(namespace.BeginCut(w.tx, freeze))
+	freeze := meta.AsNeedLayerChange(namespace.Unshare(w.tx, f))
+	w.check(namespace.BeginLayerChange(w.tx, freeze))
 	w.cut(freeze)
 	w.must(&wire.Remove{Parent: root, Name: "f"})
-	w.check(meta.Namespace.FinishCut(w.tx, w.env.Now, freeze.Layer))
+	w.check(meta.Namespace.FinishLayerChange(w.tx, w.env.Now, freeze.Layer))
 	w.mem.Commit()
 	w.same("the snapshot", s.tree, w.tree(s.Root))
 	if problems := checkInvariants(&w.mem); len(problems) > 0 {

@@ -8,9 +8,9 @@ import (
 // A truncation completes once its cut is logged, even if the NFS gateway that asked for it has lost the client.
 // The next gateway must therefore not repeat it (I-3).
 
-// BeginCut is namespace.BeginCut. For the truncation of an NFS client, it also stores the progress record.
-func BeginCut(tx Tx, n *NeedCut) error {
-	if err := namespace.BeginCut(tx, n); err != nil || !truncatesForTenant(n) {
+// BeginLayerChange is namespace.BeginLayerChange. For the truncation of an NFS client, it also stores the progress record.
+func BeginLayerChange(tx Tx, n *NeedLayerChange) error {
+	if err := namespace.BeginLayerChange(tx, n); err != nil || !truncatesForTenant(n) {
 		return err
 	}
 	t := Tenants(tx)
@@ -20,17 +20,17 @@ func BeginCut(tx Tx, n *NeedCut) error {
 	return putProgress(t, &n.Op.For, nil)
 }
 
-// FinishCut is Namespace.FinishCut. If an NFS client's truncation is still pending, because its gateway has lost the
-// client, it first applies the whole request, which may set other attributes too. env.CutDone must include the cut.
-func FinishCut(tx Tx, env *Env, n *NeedCut) error {
-	if truncatesForTenant(n) && namespace.CutIsPending(tx, n.Layer) {
+// FinishLayerChange is Namespace.FinishLayerChange. If an NFS client's truncation is still pending, because its gateway has lost the
+// client, it first applies the whole request, which may set other attributes too. env.LayerChangeDone must include the cut.
+func FinishLayerChange(tx Tx, env *Env, n *NeedLayerChange) error {
+	if truncatesForTenant(n) && namespace.LayerChangeIsPending(tx, n.Layer) {
 		_, _, _ = evaluateBody(tx, env, n.Op) // a refused request writes nothing, and the size is set below
 	}
-	return Namespace.FinishCut(tx, env.Timestamp(), n.Layer)
+	return Namespace.FinishLayerChange(tx, env.Timestamp(), n.Layer)
 }
 
 // truncatesForTenant reports whether a cut is the truncation of a request with a progress record.
-func truncatesForTenant(n *NeedCut) bool {
+func truncatesForTenant(n *NeedLayerChange) bool {
 	if n.Op == nil || len(n.Op.For.Value) == 0 || n.Freeze {
 		return false
 	}

@@ -16,18 +16,18 @@ import (
 // truncation or freeze, writes, and a new layer for a rewrite.
 func (r *Run) catchUp(i *namespace.Inode) {
 	ino := i.Attr.Inode
-	if i.Cutting && !r.cutIsUnfinished(i, r.layer(i.Object.Layer)) {
+	if i.LayerChanging && !r.cutIsUnfinished(i, r.layer(i.Object.Layer)) {
 		r.finishCut(i)
 		i = r.inode(ino)
 	}
 	l := r.layer(i.Object.Layer)
 	r.take(i.Object.Layer, ino)
 	rewritten := r.linked(ownerTable, uint64(ino))
-	if i.Attr.Nlink == 0 && l.written != 0 && !i.Cutting && namespace.IsTrashed(r.Meta, ino) {
+	if i.Attr.Nlink == 0 && l.written != 0 && !i.LayerChanging && namespace.IsTrashed(r.Meta, ino) {
 		r.check(trash.OrphanTrashed(r.Meta, i)) // it may have left the trash
 	}
 	switch {
-	case i.Cutting, namespace.IsHolder(i):
+	case i.LayerChanging, namespace.IsHolder(i):
 		r.report(i, i.Attr.Size, nil)
 	case r.isTemporary(i):
 		if l.present() && r.setAside(i) {
@@ -47,7 +47,7 @@ func (r *Run) catchUp(i *namespace.Inode) {
 // finishCut ends a truncation or freeze that every replica has made. Repeating a truncation would
 // remove the data that was written after it (I-10).
 func (r *Run) finishCut(i *namespace.Inode) {
-	_, _, heads, err := namespace.PendingCut(r.Meta, i)
+	_, _, heads, err := namespace.PendingLayerChange(r.Meta, i)
 	if r.check(err); len(heads) == wire.HeadsMax {
 		// The second head belongs to a clone whose name is lost, to a pending copy, or to the snapshots that share the data.
 		second := r.layer(heads[1])
@@ -58,7 +58,7 @@ func (r *Run) finishCut(i *namespace.Inode) {
 			return
 		}
 	}
-	r.check(meta.Namespace.FinishCut(r.Meta, r.Now, i.Object.Layer))
+	r.check(meta.Namespace.FinishLayerChange(r.Meta, r.Now, i.Object.Layer))
 }
 
 // setAside gives the layer of a file to the snapshots that share it, or else to a file in lost+found. It

@@ -76,7 +76,7 @@ func TestATruncationIsRepeatedOnlyIfAReplicaLacksIt(t *testing.T) {
 			w.chunk(1, f.Object.Layer, 0, 5, f.Attr.Inode, backedUp+1)
 			w.reconcile(nil)
 		}
-		if cuts, _ := namespace.Cuts(&w.meta, key.VolumePartition); (len(cuts) == 0) != finished {
+		if cuts, _ := namespace.LayerChanges(&w.meta, key.VolumePartition); (len(cuts) == 0) != finished {
 			t.Errorf("finished %v: the pending truncations are %v", finished, cuts)
 		}
 	}

@@ -16,10 +16,10 @@ import (
 // cutIsUnfinished reports whether a truncation or freeze of the metadata has yet to reach an in-sync replica.
 // The file cannot have changed since, and the leader continues the operation.
 func (r *Run) cutIsUnfinished(i *namespace.Inode, l *layer) bool {
-	if !i.Cutting {
+	if !i.LayerChanging {
 		return false
 	}
-	gen, _, heads, err := namespace.PendingCut(r.Meta, i)
+	gen, _, heads, err := namespace.PendingLayerChange(r.Meta, i)
 	r.check(err)
 	unfinished := slices.ContainsFunc(i.Object.Layout.AllGroups(), func(g ashlar.PGID) bool {
 		source, p := r.groups[g], l.in(g)

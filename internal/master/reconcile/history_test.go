@@ -100,13 +100,13 @@ func (h *history) inode(ino ashlar.Inode) *namespace.Inode {
 }
 
 // cutIfNeeded makes the truncation or freeze that an error asks for, and returns it.
-func (h *history) cutIfNeeded(err error) *namespace.NeedCut {
-	need, ok := errors.AsType[*namespace.NeedCut](err)
+func (h *history) cutIfNeeded(err error) *namespace.NeedLayerChange {
+	need, ok := errors.AsType[*namespace.NeedLayerChange](err)
 	if !ok {
 		h.ok(err)
 		return nil
 	}
-	h.ok(namespace.BeginCut(&h.meta, need))
+	h.ok(namespace.BeginLayerChange(&h.meta, need))
 	if c := need.Cuts[0]; need.Freeze {
 		h.steps = append(h.steps, fmt.Sprintf("(freeze %d %d %d)", c.Layer&0xffff, c.Heads[0]&0xffff, c.Heads[1]&0xffff))
 	}
@@ -118,7 +118,7 @@ func (h *history) cutIfNeeded(err error) *namespace.NeedCut {
 
 func (h *history) unshare(ino ashlar.Inode) {
 	if need := h.cutIfNeeded(namespace.Unshare(&h.meta, ino)); need != nil {
-		h.ok(meta.Namespace.FinishCut(&h.meta, h.now, need.Layer))
+		h.ok(meta.Namespace.FinishLayerChange(&h.meta, h.now, need.Layer))
 	}
 }
 
@@ -127,7 +127,7 @@ func (h *history) operate(m wire.Message) wire.Message {
 	reply, err := h.try(m, false)
 	if need := h.cutIfNeeded(err); need != nil {
 		reply = h.do(m)
-		h.ok(meta.Namespace.FinishCut(&h.meta, h.now, need.Layer))
+		h.ok(meta.Namespace.FinishLayerChange(&h.meta, h.now, need.Layer))
 	}
 	return reply
 }
@@ -336,13 +336,13 @@ func (h *history) restore() map[string]uint64 {
 
 // finishCuts makes the pending truncations and freezes, as a new leader does.
 func (h *history) finishCuts() {
-	cuts, err := namespace.Cuts(&h.meta, key.VolumePartition)
+	cuts, err := namespace.LayerChanges(&h.meta, key.VolumePartition)
 	h.ok(err)
 	for _, need := range cuts {
 		for _, c := range need.Cuts {
 			h.disk(c.Group).cut(&c, h.now)
 		}
-		h.ok(meta.Namespace.FinishCut(namespace.WithSnapshots(&h.meta, h.ok), h.now, need.Layer))
+		h.ok(meta.Namespace.FinishLayerChange(namespace.WithSnapshots(&h.meta, h.ok), h.now, need.Layer))
 	}
 }
 

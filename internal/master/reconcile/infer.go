@@ -70,7 +70,7 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		return
 	}
 	if r.isTemporary(i) {
-		if r.live(id, l) || i.Cutting {
+		if r.live(id, l) || i.LayerChanging {
 			r.protectSnapshots(i, 0)
 			r.replaceLayer(i, 0)
 		}
@@ -109,10 +109,10 @@ func (r *Run) liveAncestor(id ashlar.LayerID) ashlar.LayerID {
 
 // frozenTop returns the top layer of a file whose pending freeze has finished since, or 0.
 func (r *Run) frozenTop(i *namespace.Inode) ashlar.LayerID {
-	if !i.Cutting {
+	if !i.LayerChanging {
 		return 0
 	}
-	_, _, heads, err := namespace.PendingCut(r.Meta, i)
+	_, _, heads, err := namespace.PendingLayerChange(r.Meta, i)
 	if r.check(err); len(heads) == 0 {
 		return 0
 	}
@@ -385,7 +385,7 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	if t.frozen {
 		changes = append(changes, report.ChangeSnapshotted)
 	}
-	if len(changes) > 0 || i.Cutting || top != i.Object.Layer || c.Object.Gen != i.Object.Gen || !sameLayout(&c.Object.Layout, &i.Object.Layout) {
+	if len(changes) > 0 || i.LayerChanging || top != i.Object.Layer || c.Object.Gen != i.Object.Gen || !sameLayout(&c.Object.Layout, &i.Object.Layout) {
 		r.check(meta.Namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
 	}
 	// The layer may be a clone's even if it names the file, because merges and truncations copy names from below.
@@ -397,10 +397,10 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 
 // sizeAfterCut returns the size that the last truncation gave a file, if the metadata knows it, or 0.
 func (r *Run) sizeAfterCut(i *namespace.Inode, top *layer) uint64 {
-	if !i.Cutting {
+	if !i.LayerChanging {
 		return 0
 	}
-	gen, size, heads, err := namespace.PendingCut(r.Meta, i)
+	gen, size, heads, err := namespace.PendingLayerChange(r.Meta, i)
 	if r.check(err); len(heads) > 0 || gen != top.gen() {
 		return 0
 	}
@@ -425,7 +425,7 @@ func (r *Run) updateEmpty(i *namespace.Inode) {
 	if !hadData && l.gen() > i.Object.Gen {
 		kind = report.ChangeTruncated
 	} else if !hadData && !r.expectsChunks(i) {
-		if i.Cutting {
+		if i.LayerChanging {
 			r.replaceLayer(i, size)
 		}
 		var changes []string

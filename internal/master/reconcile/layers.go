@@ -172,7 +172,7 @@ func (r *Run) AddLayers(g ashlar.PGID, page *wire.LayerPage) error {
 // AddPeerLayers takes in the generations that one of a group's Peers records.
 func (r *Run) AddPeerLayers(g ashlar.PGID, page *wire.LayerPage) error {
 	for _, o := range page.Generations {
-		if _, pending := r.Meta.Get(key.Cut(o.Layer)); pending {
+		if _, pending := r.Meta.Get(key.LayerChange(o.Layer)); pending {
 			key.StoreNumber(r.Scratch, peerTable.key(uint64(o.Layer), uint64(g), uint64(o.Gen)), r.peersAt(o.Layer, g, o.Gen)+1)
 		}
 	}

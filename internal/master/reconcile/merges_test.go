@@ -177,7 +177,7 @@ func TestAPendingCopySurvivesAnotherRestore(t *testing.T) {
 		h, _ := cloneOfDeletedSnapshot(t)
 		h.restore()
 		h.exact, h.backup = exact, h.meta
-		cuts, err := namespace.Cuts(&h.meta, key.VolumePartition)
+		cuts, err := namespace.LayerChanges(&h.meta, key.VolumePartition)
 		if h.ok(err); len(cuts) != 1 {
 			t.Fatalf("the pending operations are %+v", cuts)
 		}

@@ -76,7 +76,7 @@ func (w *world) ok(err error) {
 }
 
 func (w *world) try(m wire.Message, cutDone bool) (wire.Message, error) {
-	env := &namespace.Env{Now: w.now, Opens: metatest.Opens{}, Placer: w.placer, CutDone: func(ashlar.LayerID, ashlar.Generation) bool { return cutDone }}
+	env := &namespace.Env{Now: w.now, Opens: metatest.Opens{}, Placer: w.placer, LayerChangeDone: func(ashlar.LayerID, ashlar.Generation) bool { return cutDone }}
 	reply, _, _, err := meta.Namespace.Evaluate(namespace.WithSnapshots(&w.meta, w.ok), env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m})
 	return reply, err
 }
@@ -98,7 +98,7 @@ func (w *world) file(name string, size uint64) *wire.Entry {
 // beginCut leaves an operation waiting for its truncation or freeze.
 func (w *world) beginCut(m wire.Message) {
 	_, err := w.try(m, false)
-	w.ok(namespace.BeginCut(&w.meta, err.(*namespace.NeedCut)))
+	w.ok(namespace.BeginLayerChange(&w.meta, err.(*namespace.NeedLayerChange)))
 }
 
 func (w *world) lookup(path ...string) *wire.Entry {
@@ -197,7 +197,7 @@ func TestATruncationOfTheBackupThatHasFinishedDoesNotCutNewerData(t *testing.T) 
 	w.chunk(1, f.Object.Layer, 0, 50, f.Attr.Inode, backedUp+1)
 	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeTruncated: 1})
 	w.want(w.lookup("f"), f.Object.Layer, 2, 50)
-	if cuts, _ := namespace.Cuts(&w.meta, key.VolumePartition); len(cuts) != 0 {
+	if cuts, _ := namespace.LayerChanges(&w.meta, key.VolumePartition); len(cuts) != 0 {
 		t.Fatalf("the truncation is still pending: %v", cuts)
 	}
 }
@@ -211,11 +211,11 @@ func TestAFreezeThatReachedOnlySomeGroupsIsCompleted(t *testing.T) {
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
 	w.reconcile(map[string]uint64{report.ChangeWritten: 1, report.ChangeSnapshotted: 1})
-	cuts, err := namespace.Cuts(&w.meta, key.VolumePartition)
+	cuts, err := namespace.LayerChanges(&w.meta, key.VolumePartition)
 	if w.ok(err); len(cuts) != 1 || cuts[0].Gen != 2 || !slices.Equal(cuts[0].Cuts[0].Heads, []ashlar.LayerID{head, head + 1}) {
 		t.Fatalf("the pending operations are %+v", cuts)
 	}
-	w.ok(meta.Namespace.FinishCut(&w.meta, 0, f.Object.Layer))
+	w.ok(meta.Namespace.FinishLayerChange(&w.meta, 0, f.Object.Layer))
 	w.want(w.lookup("f"), head, 1, chunkSize+9)
 }
 

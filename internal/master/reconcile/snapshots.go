@@ -227,7 +227,7 @@ func (r *Run) matchHolder(i *namespace.Inode) {
 	c := &namespace.Content{Object: r.snapshotObject(i, top), Size: i.Attr.Size}
 	r.continueFreeze(c, r.layer(c.Object.Layer))
 	r.take(c.Object.Layer, i.Attr.Inode)
-	if top != id || changed || i.Cutting {
+	if top != id || changed || i.LayerChanging {
 		r.check(meta.Namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
 	}
 	if top != id || changed { // a rollback may have given the layer to the file

@@ -107,11 +107,11 @@ func (w *world) do(m wire.Message) (reply wire.Message) {
 			env.Sealed = s.ID
 			return evaluate()
 		}
-		if need := meta.AsNeedCut(err); need != nil {
-			w.check(namespace.BeginCut(tx, need))
-			env.CutDone = func(ashlar.LayerID, ashlar.Generation) bool { return true }
+		if need := meta.AsNeedLayerChange(err); need != nil {
+			w.check(namespace.BeginLayerChange(tx, need))
+			env.LayerChangeDone = func(ashlar.LayerID, ashlar.Generation) bool { return true }
 			evaluate()
-			w.check(meta.Namespace.FinishCut(tx, env.Now, need.Layer))
+			w.check(meta.Namespace.FinishLayerChange(tx, env.Now, need.Layer))
 		}
 		return err
 	})
@@ -142,8 +142,8 @@ func (w *world) clone(source, parent ashlar.Inode, name string) ashlar.Inode {
 
 func (w *world) write(ino ashlar.Inode, from, to uint64) {
 	w.l.MustChange(func(tx meta.Tx) error {
-		if need := meta.AsNeedCut(namespace.Unshare(tx, ino)); need != nil {
-			return errors.Join(namespace.BeginCut(tx, need), meta.Namespace.FinishCut(tx, w.l.Env.Now, need.Layer))
+		if need := meta.AsNeedLayerChange(namespace.Unshare(tx, ino)); need != nil {
+			return errors.Join(namespace.BeginLayerChange(tx, need), meta.Namespace.FinishLayerChange(tx, w.l.Env.Now, need.Layer))
 		}
 		return nil
 	})

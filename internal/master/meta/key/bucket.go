@@ -13,8 +13,8 @@ func Bucket(name string) []byte { return append(make0(KindBucket, len(name)), na
 // Uptime is the total time for which the cluster has had a leader since its first object lock.
 func Uptime() []byte { return make0(KindUptime, 0) }
 
-// Hold is the record of an inode that a bucket depends on.
-func Hold(ino ashlar.Inode) []byte { return u64key(KindHold, ino, 0) }
+// Protection is the record of an inode that a bucket depends on.
+func Protection(ino ashlar.Inode) []byte { return u64key(KindProtection, ino, 0) }
 
 // Summary is the summary of the object that a name in a directory leads to.
 func Summary(dir ashlar.Inode, name string) []byte {

@@ -122,30 +122,30 @@ const KindDevices Kind = 0x78
 
 // Kinds in a volume's partition.
 const (
-	KindUsage    Kind = 0x40 // inodes and bytes of a volume
-	KindInode    Kind = 0x41
-	KindDentry   Kind = 0x42 // directory, name -> inode, type, cookie
-	KindCookie   Kind = 0x43 // directory, cookie -> inode, type, name
-	KindLink     Kind = 0x44 // inode, directory, cookie: names beyond the first
-	KindXattr    Kind = 0x45 // inode, name -> value
-	KindOrphan   Kind = 0x46 // inode without a name that somebody has open
-	KindDeletion Kind = 0x47 // layer -> groups that still hold chunks of it
-	KindCut      Kind = 0x48 // layer -> cut that is under way (I-10)
-	KindReaping  Kind = 0x49 // directory of a deleted volume, to be emptied
-	KindQuota    Kind = 0x4a // project -> limits of a tree, and what it holds
-	KindRecount  Kind = 0x4b // directory whose names are to go to its project
-	KindLayer    Kind = 0x4c // layer that lies in a stack -> its place there
-	KindMerge    Kind = 0x4d // frozen layer that shows in one other alone
-	KindMerged   Kind = 0x4e // layer -> the layers that were merged into it while a replica was out of sync
-	KindBase     Kind = 0x4f // pruned layer whose only child is writable
-	KindLock     Kind = 0x50 // inode, class, session, owner -> locked ranges
-	KindLocker   Kind = 0x51 // session, inode: the session holds a lock there
-	KindShare    Kind = 0x52 // inode -> how tenants have it open
-	KindReserved Kind = 0x53 // key, last of the numbers that it was given -> the first
+	KindUsage       Kind = 0x40 // inodes and bytes of a volume
+	KindInode       Kind = 0x41
+	KindDentry      Kind = 0x42 // directory, name -> inode, type, cookie
+	KindCookie      Kind = 0x43 // directory, cookie -> inode, type, name
+	KindLink        Kind = 0x44 // inode, directory, cookie: names beyond the first
+	KindXattr       Kind = 0x45 // inode, name -> value
+	KindOrphan      Kind = 0x46 // inode without a name that somebody has open
+	KindDeletion    Kind = 0x47 // layer -> groups that still hold chunks of it
+	KindLayerChange Kind = 0x48 // layer -> truncation or freeze in progress (I-10)
+	KindReaping     Kind = 0x49 // directory of a deleted volume, to be emptied
+	KindQuota       Kind = 0x4a // project -> limits of a tree, and what it holds
+	KindRecount     Kind = 0x4b // directory whose names are to go to its project
+	KindLayer       Kind = 0x4c // layer that lies in a stack -> its place there
+	KindMerge       Kind = 0x4d // frozen layer that shows in one other alone
+	KindMerged      Kind = 0x4e // layer -> the layers that were merged into it while a replica was out of sync
+	KindBase        Kind = 0x4f // pruned layer whose only child is writable
+	KindLock        Kind = 0x50 // inode, class, session, owner -> locked ranges
+	KindLocker      Kind = 0x51 // session, inode: the session holds a lock there
+	KindShare       Kind = 0x52 // inode -> how tenants have it open
+	KindReserved    Kind = 0x53 // key, last of the numbers that it was given -> the first
 
 	KindExpiredLock Kind = 0x54 // inode -> the expired session that held its locks last
 
-	KindHold        Kind = 0x55 // inode -> how a bucket depends on it
+	KindProtection  Kind = 0x55 // inode -> how a bucket depends on it
 	KindUnmapped    Kind = 0x56 // bucket root, key that is not a path -> inode
 	KindVersion     Kind = 0x57 // bucket root, key, inverted position -> old version or delete marker
 	KindVersionID   Kind = 0x58 // bucket root, key, version ID -> position
@@ -427,8 +427,8 @@ func DeletionOf(k []byte) (ashlar.LayerID, bool) {
 	return ashlar.LayerID(Tail64(k, 0)), true
 }
 
-// Cut is the cut of a layer that is under way.
-func Cut(layer ashlar.LayerID) []byte { return u64key(KindCut, layer, 0) }
+// LayerChange is the truncation or freeze of a layer that is in progress.
+func LayerChange(layer ashlar.LayerID) []byte { return u64key(KindLayerChange, layer, 0) }
 
 // Layer is the place of a layer in a stack.
 func Layer(layer ashlar.LayerID) []byte { return u64key(KindLayer, layer, 0) }

@@ -27,10 +27,10 @@ var every = map[string][]byte{
 	`0/volume-name/"main"`: key.VolumeName("main"), "1/usage/2": key.Usage(1, 2), "1/inode/5": key.Inode(ino),
 	`1/dentry/5/"a\xff"`: key.Dentry(ino, "a\xff"), "1/cookie/5/3": key.Cookie(ino, 3),
 	"1/link/5/6/7": key.Link(ino, ino+1, 7), `1/xattr/5/"user.x"`: key.Xattr(ino, "user.x"), "1/orphan/5": key.Orphan(ino),
-	"1/deletion/5": key.Deletion(ashlar.LayerID(ino)), "1/cut/5": key.Cut(ashlar.LayerID(ino)), "1/reaping/5": key.Reaping(ino),
+	"1/deletion/5": key.Deletion(ashlar.LayerID(ino)), "1/cut/5": key.LayerChange(ashlar.LayerID(ino)), "1/reaping/5": key.Reaping(ino),
 	"1/lock/5/1/3/18446744073709551615": key.Lock(ino, 1, 3, 1<<64-1), "1/locker/3/5": key.Locker(3, ino),
 	`0/name/"n"`: key.Name("n"), `0/namer/3/"n"`: key.Namer(3, "n"),
-	`0/bucket/"b"`: key.Bucket("b"), "0/uptime": key.Uptime(), "1/hold/5": key.Hold(ino), "1/part/5/2": key.Part(ino, 2),
+	`0/bucket/"b"`: key.Bucket("b"), "0/uptime": key.Uptime(), "1/hold/5": key.Protection(ino), "1/part/5/2": key.Part(ino, 2),
 	`1/version/5/"a\x00"/7`: key.Indexed(key.KindVersion, ino, "a\x00", 7), "1/ended-upload/5": key.EndedUpload(ino),
 	"1/owner-table/3": key.OwnerTable(3), "1/owner-work/3": key.OwnerWork(3), "1/owner-usage/3/2/50": key.OwnerUsage(3, wire.QuotaOwner{Group: true, ID: 50}),
 }

@@ -32,7 +32,7 @@ func (q *Quota) Fields(c *wire.Codec) {
 }
 
 // account is the record of a project, or of the volume as project 0, while an
-// operation changes it. It is read once and written once, by settle.
+// operation changes it. It is read once and written once, by Finish.
 type account struct {
 	Quota
 	project uint32
@@ -65,7 +65,7 @@ func (s *savepoint) restore(o *Op) {
 	}
 }
 
-// account returns the account of a project, nil if it is damaged: settle fails
+// account returns the account of a project, nil if it is damaged: Finish fails
 // then. A client has none.
 func (o *Op) account(project uint32) *account {
 	if o.cache != nil {
@@ -198,7 +198,7 @@ func (o *Op) countGone(i *Inode) {
 }
 
 // SetSize changes the size of a regular file and counts it (N-5). It fails if
-// there is no room for that; the record alone is changed, which the caller
+// there is no quota for that; the record alone is changed, which the caller
 // writes.
 func (o *Op) SetSize(i *Inode, size uint64) error {
 	if size == i.Attr.Size {

@@ -7,12 +7,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Cache is what a client knows under leases. On it changes are evaluated there before the
-// masters have made them. An error ends an evaluation.
+// Cache is the metadata that a client has cached under leases. The client evaluates its changes on it before
+// the leader does. An error ends an evaluation.
 //
-// Nothing is known of other names of a file, of where a name stands in its directory, and
-// of what is counted: the inodes and names that a change leaves do not depend on it as long
-// as all is of one project. Who loses a last name is taken to be open.
+// A cache lacks a file's other names, the cookies of names, and the quota accounts. The result of a change within one
+// project does not depend on them. A file that loses its last name is assumed to be open.
 type Cache interface {
 	// LoadInode reads an inode. The Parent of one that is no directory is the one that its
 	// name was looked up in last.
@@ -21,20 +20,20 @@ type Cache interface {
 	LoadName(dir ashlar.Inode, name string) (d Dentry, ok bool, err error)
 	// StoreName has a name lead to an inode, or with 0 to nothing.
 	StoreName(dir ashlar.Inode, name string, ino ashlar.Inode)
-	// StoreXattr sets an extended attribute, or without there takes it away.
 	LoadXattr(ino ashlar.Inode, name string) (value []byte, ok bool, err error)
+	// StoreXattr sets an extended attribute, or removes it if there is false.
 	StoreXattr(ino ashlar.Inode, name string, value []byte, there bool)
 	Volume() *Volume
 }
 
-// Client evaluates changes of what is known to a client, in memory that it uses again.
+// Client evaluates changes on a Cache. It reuses its memory.
 type Client struct {
 	o        Op
 	uncached uncachedState
 	memory   memory
 }
 
-// memory is what most evaluations need.
+// memory has the records that most evaluations need.
 type memory struct {
 	answer wire.Entry
 	inodes [3]Inode
@@ -53,11 +52,11 @@ func (o *Op) record() *Inode {
 	return i
 }
 
-// ErrNotCached is the error of an evaluation that needs more than is known.
+// ErrNotCached is the error of an evaluation that needs metadata beyond the Cache.
 var ErrNotCached = errors.New("the client has not cached enough metadata to perform this operation without the masters")
 
-// Evaluate evaluates a change as the masters do. The answer is good until the next one; of a
-// change that they answer with nothing it is what was changed.
+// Evaluate evaluates a change as the leader does. The entry is valid until the next call. For a change with an
+// empty reply, it is the changed inode.
 func (c *Client) Evaluate(k Cache, env *Env, call *Call) (*wire.Entry, error) {
 	o := &c.o
 	c.uncached.asked, c.memory.taken = false, 0
@@ -76,7 +75,7 @@ func (c *Client) Evaluate(k Cache, env *Env, call *Call) (*wire.Entry, error) {
 	return e, err
 }
 
-// uncachedState is the state beside what a client knows.
+// uncachedState is an empty key.Tx that records whether it was used.
 type uncachedState struct{ asked bool }
 
 func (b *uncachedState) Get([]byte) ([]byte, bool)                  { b.asked = true; return nil, false }

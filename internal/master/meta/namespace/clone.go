@@ -9,9 +9,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// clone evaluates wire.Clone. If the source has data its layer is frozen first,
-// which is a cut that cuts nothing (NeedCut): the source goes on with a layer
-// over it, and the clone gets another.
+// clone evaluates wire.Clone. If the source has data, its layer is frozen first (NeedLayerChange). The source and the
+// clone then each get a new top layer.
 func (o *Op) clone(m *wire.Clone) (wire.Message, error) {
 	o.Name = "clone"
 	src, err := o.File(m.Source)
@@ -160,10 +159,10 @@ func (o *Op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
 	return o.named(i), nil
 }
 
-// freeze returns the layers that are ready to lie over that of a file, or fails
-// with the NeedCut that makes them so. Of a file without data there are none.
+// freeze returns the two new top layers of a frozen file, or fails with the NeedLayerChange that freezes it.
+// A file without data needs none.
 func (o *Op) freeze(i *Inode) ([]ashlar.LayerID, error) {
-	if !i.Cutting {
+	if !i.LayerChanging {
 		if i.Attr.Size == 0 || len(i.Object.Layout.Segments) == 0 {
 			return nil, nil
 		}
@@ -172,11 +171,11 @@ func (o *Op) freeze(i *Inode) ([]ashlar.LayerID, error) {
 		}
 		return nil, newFreeze(i, i.Object.Gen+1, nil)
 	}
-	var r cutRecord
-	if err := o.loadCut(i, &r); err != nil {
+	var r layerChange
+	if err := o.loadLayerChange(i, &r); err != nil {
 		return nil, err
 	}
-	if len(r.Tops) == 0 || o.Env.CutDone == nil || !o.Env.CutDone(i.Object.Layer, r.Gen) {
+	if len(r.Tops) == 0 || o.Env.LayerChangeDone == nil || !o.Env.LayerChangeDone(i.Object.Layer, r.Gen) {
 		return nil, pendingNeed(i, &r)
 	}
 	return r.Tops, nil
@@ -200,10 +199,10 @@ func (o *Op) mayFreeze(id ashlar.LayerID) error {
 	}
 }
 
-// newFreeze is the NeedCut of a freeze. BeginCut chooses the layers that will
+// newFreeze is the NeedLayerChange of a freeze. BeginLayerChange chooses the layers that will
 // lie over the file's.
-func newFreeze(i *Inode, gen ashlar.Generation, tops []ashlar.LayerID) *NeedCut {
-	n := &NeedCut{
+func newFreeze(i *Inode, gen ashlar.Generation, tops []ashlar.LayerID) *NeedLayerChange {
+	n := &NeedLayerChange{
 		Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: gen, Size: i.Attr.Size, Freeze: true, Pending: len(tops) > 0,
 	}
 	for _, g := range i.Object.Layout.AllGroups() {
@@ -212,8 +211,8 @@ func newFreeze(i *Inode, gen ashlar.Generation, tops []ashlar.LayerID) *NeedCut 
 	return n
 }
 
-// share ends the freeze of a file: it goes on with the first head, and another
-// file gets the second. Without heads there was no data to freeze.
+// share ends the freeze of a file. The file gets the first top layer, and another file gets the second.
+// tops is empty if the file had no data.
 func (o *Op) share(src, to *Inode, tops []ashlar.LayerID) error {
 	to.Object = wire.Object{Gen: 1, Layout: src.Object.Layout}
 	if len(tops) == 0 {
@@ -235,15 +234,15 @@ func (o *Op) share(src, to *Inode, tops []ashlar.LayerID) error {
 	return nil
 }
 
-// switchToTop lets a file go on with the layer over its frozen one.
+// switchToTop moves a frozen file to its new top layer.
 func (o *Op) switchToTop(i *Inode, tops []ashlar.LayerID) {
-	o.Tx.Delete(key.Cut(i.Object.Layer))
-	i.Object.Layer, i.Object.Gen, i.Cutting = tops[0], 1, false
+	o.Tx.Delete(key.LayerChange(i.Object.Layer))
+	i.Object.Layer, i.Object.Gen, i.LayerChanging = tops[0], 1, false
 }
 
-// endFreeze ends a freeze that has made no clone. The second head passes to a restore's pending copy,
+// endFreeze ends a freeze that has made no clone. The second top layer passes to a restore's pending copy,
 // to an old S3 version, or to the snapshots that share the file's data. Otherwise it is deleted.
-func (o *Op) endFreeze(i *Inode, r *cutRecord) error {
+func (o *Op) endFreeze(i *Inode, r *layerChange) error {
 	if to, err := o.takePendingCopy(r.Tops); err != nil {
 		return err
 	} else if to != nil {
@@ -330,11 +329,11 @@ func (o *Op) copyXattrs(src, to *Inode, owner bool) {
 	}
 }
 
-// NeedVersionFreeze returns the NeedCut of a freeze that ends with BucketHooks.KeepVersion.
+// NeedVersionFreeze returns the NeedLayerChange of a freeze that ends with BucketHooks.KeepVersion.
 func (o *Op) NeedVersionFreeze(i *Inode) error {
-	if i.Cutting {
-		var r cutRecord
-		if err := o.loadCut(i, &r); err != nil {
+	if i.LayerChanging {
+		var r layerChange
+		if err := o.loadLayerChange(i, &r); err != nil {
 			return err
 		}
 		return pendingNeed(i, &r)
@@ -348,11 +347,11 @@ func (o *Op) NeedVersionFreeze(i *Inode) error {
 }
 
 // RevokeGrants moves a file to a new layer. Write grants do not expire, but they name the old
-// layer, which is frozen. It fails with a NeedCut until every group has frozen it.
+// layer, which is frozen. It fails with a NeedLayerChange until every group has frozen it.
 func (o *Op) RevokeGrants(i *Inode) error {
 	tops, err := o.freeze(i)
 	if err != nil || len(tops) == 0 {
 		return err
 	}
-	return o.endFreeze(i, &cutRecord{Tops: tops})
+	return o.endFreeze(i, &layerChange{Tops: tops})
 }

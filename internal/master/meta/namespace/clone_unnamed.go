@@ -3,7 +3,7 @@ package namespace
 import "github.com/ashlarfs/ashlar"
 
 // CloneUnnamed returns a file without a name that has the content, the owner and the attributes of another
-// file. It counts towards the same quotas. It may fail with a NeedCut. The caller writes the clone.
+// file. It counts towards the same quotas. It may fail with a NeedLayerChange. The caller writes the clone.
 func (o *Op) CloneUnnamed(src *Inode) (*Inode, error) {
 	if err := o.chargeAll(&ashlar.Attr{Project: src.Attr.Project, UID: src.Attr.UID, GID: src.Attr.GID}, 1, BytesOf(src)); err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func (o *Op) cloneFrozen(src *Inode, tops []ashlar.LayerID) (*Inode, error) {
 	return i, o.share(src, i, tops)
 }
 
-// CloneData gives a new file the size and the data of another file. It may fail with a NeedCut. The caller writes the new file.
+// CloneData gives a new file the size and the data of another file. It may fail with a NeedLayerChange. The caller writes the new file.
 func (o *Op) CloneData(src, i *Inode) error {
 	if err := o.SetSize(i, src.Attr.Size); err != nil {
 		return err

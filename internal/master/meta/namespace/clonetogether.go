@@ -9,12 +9,12 @@ import (
 )
 
 // NeedFreezes is the error of a wire.CloneTogether whose sources are not frozen yet. The leader takes the
-// steps of a NeedCut for all of them, and ends all in one batch. No source accepts writes between its
+// steps of a NeedLayerChange for all of them, and ends all in one batch. No source accepts writes between its
 // freeze and that batch, so the clones are a state that existed.
 //
 // The operation is not stored with the freezes. A new leader ends them one by one without clones,
 // and the client's retry begins again.
-type NeedFreezes struct{ List []*NeedCut }
+type NeedFreezes struct{ List []*NeedLayerChange }
 
 func (*NeedFreezes) Error() string { return "the images must first be frozen" }
 
@@ -38,9 +38,9 @@ func (o *Op) cloneTogether(m *wire.CloneTogether) (wire.Message, error) {
 		if !IsImageVolume(v) || c.Replace || slices.ContainsFunc(m.List[:n], func(x wire.Clone) bool { return x.Source == c.Source }) {
 			return nil, o.Reject(ashlar.Invalid, "the request must name different images, and new files for their clones")
 		}
-		var cut *NeedCut
-		if _, err := o.freeze(src); errors.As(err, &cut) && !cut.Pending {
-			need.List = append(need.List, cut)
+		var freeze *NeedLayerChange
+		if _, err := o.freeze(src); errors.As(err, &freeze) && !freeze.Pending {
+			need.List = append(need.List, freeze)
 		} else if err != nil {
 			return nil, err
 		}

@@ -61,7 +61,7 @@ func (ss SnapshotStore) dropDataReference(ino, data ashlar.Inode) error {
 		return err
 	}
 	ss.op.Tx.Delete(key.Inode(data))
-	if holder.Cutting && !ss.op.abandonCut(holder) {
+	if holder.LayerChanging && !ss.op.abandonLayerChange(holder) {
 		return ss.op.Damage
 	}
 	return ss.op.drop(holder.Object.Layer, holder.Object.Layout.AllGroups())
@@ -101,23 +101,23 @@ func SharesData(tx key.Tx, ino ashlar.Inode) bool {
 	return (&Op{Tx: tx}).Snapshots().used() && LeaseLimitsOf(tx, ino).SharesData
 }
 
-// unshare fails with a NeedCut if a file shares its data with a snapshot. After that freeze, the
+// unshare fails with a NeedLayerChange if a file shares its data with a snapshot. After that freeze, the
 // file and the snapshot each have their own layer.
 func (ss SnapshotStore) unshare(i *Inode) error {
 	if !ss.SharesData(i) {
 		return ss.op.Damage
 	}
-	if !i.Cutting {
+	if !i.LayerChanging {
 		return newFreeze(i, i.Object.Gen+1, nil)
 	}
-	var r cutRecord
-	if err := ss.op.loadCut(i, &r); err != nil {
+	var r layerChange
+	if err := ss.op.loadLayerChange(i, &r); err != nil {
 		return err
 	}
 	return pendingNeed(i, &r)
 }
 
-// Unshare returns a *NeedCut if a file must be frozen before a client may write to it.
+// Unshare returns a *NeedLayerChange if a file must be frozen before a client may write to it.
 func Unshare(tx key.Tx, ino ashlar.Inode) error {
 	o := &Op{Tx: tx, Name: "acquire lease"}
 	if !o.Snapshots().used() {
@@ -157,27 +157,27 @@ func (ss SnapshotStore) passToHolder(i *Inode, object wire.Object) (bool, error)
 	return true, ss.op.setLayerOwner(object.Layer, data)
 }
 
-// discardDuringCut is discard for a destroyed file with a pending cut. If snapshots keep the layer, their
-// holder takes the cut over. Some groups may have recorded the cut, and they would ignore another one
+// discardDuringChange is discard for a destroyed file with a pending layer change. If snapshots keep the layer, their
+// holder takes the layer change over. Some groups may have recorded the layer change, and they would ignore another one
 // with the same generation.
-func (ss SnapshotStore) discardDuringCut(i *Inode) {
+func (ss SnapshotStore) discardDuringChange(i *Inode) {
 	data, err := ss.sharedData(i.Attr.Inode)
 	if ss.op.Damage = cmp.Or(ss.op.Damage, err); data == 0 {
-		if ss.op.abandonCut(i) {
+		if ss.op.abandonLayerChange(i) {
 			ss.op.discard(i)
 		}
 		return
 	}
 	ss.op.discard(i)
-	var r cutRecord
+	var r layerChange
 	holder, err := LoadInode(ss.op.Tx, data)
-	if err = cmp.Or(err, ss.op.loadCut(i, &r)); err != nil || holder == nil {
+	if err = cmp.Or(err, ss.op.loadLayerChange(i, &r)); err != nil || holder == nil {
 		ss.op.Damage = cmp.Or(ss.op.Damage, err)
 		return
 	}
-	holder.Cutting, r.Inode = true, data
+	holder.LayerChanging, r.Inode = true, data
 	ss.op.Tx.Set(key.Inode(data), key.EncodeSize(holder, 160))
-	key.Store(ss.op.Tx, key.Cut(i.Object.Layer), &r)
+	key.Store(ss.op.Tx, key.LayerChange(i.Object.Layer), &r)
 }
 
 // cloneSource returns the inode whose layer a clone of src freezes.

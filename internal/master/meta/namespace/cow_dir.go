@@ -57,7 +57,7 @@ func (ss SnapshotStore) checkSnapshotsDir(i *Inode) error {
 	return nil
 }
 
-// DirIfAny returns the directory /.snapshots, or nil. A damaged record fails the operation in settle.
+// DirIfAny returns the directory /.snapshots, or nil. A damaged record fails the operation in Finish.
 func (ss SnapshotStore) DirIfAny(v *Volume) *Inode {
 	dir, err := ss.Dir(v)
 	if ashlar.KindOf(err) == ashlar.Corrupt {
@@ -83,7 +83,7 @@ func (ss SnapshotStore) inScheduledClone(v *Volume, dir *Inode, name string, i *
 }
 
 // entryAbove returns the subdirectory of home that is or contains dir, and its name. It returns nil
-// if dir is not below home. A damaged record fails the operation in settle.
+// if dir is not below home. A damaged record fails the operation in Finish.
 func (ss SnapshotStore) entryAbove(dir *Inode, home ashlar.Inode) (_ *Inode, name string) {
 	var err error
 	for dir.Parent != home {

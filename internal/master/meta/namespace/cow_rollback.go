@@ -63,11 +63,11 @@ func Rollbacks(tx key.Tx) (volumes []ashlar.VolumeID) {
 	return volumes
 }
 
-// ErrCutPending interrupts a batch before it changes a file that is being cut.
-var ErrCutPending = errors.New("a truncation or snapshot of the file is in progress")
+// ErrLayerChanging interrupts a batch before it changes a file that is being truncated or frozen.
+var ErrLayerChanging = errors.New("a truncation or snapshot of the file is in progress")
 
 // RestoreData gives a restored file its layer. The file then shares the layer with the snapshot.
-// live is the present inode, or nil. It fails with ErrCutPending while either file is being truncated or frozen.
+// live is the present inode, or nil. It fails with ErrLayerChanging while either file is being truncated or frozen.
 func (ss SnapshotStore) RestoreData(i *Inode, past PastInode, live *Inode) error {
 	var holder *Inode
 	if past.Data != 0 {
@@ -76,13 +76,13 @@ func (ss SnapshotStore) RestoreData(i *Inode, past PastInode, live *Inode) error
 			return err
 		}
 		if !IsHolder(owner) {
-			i.Object, i.Cutting = owner.Object, owner.Cutting
+			i.Object, i.LayerChanging = owner.Object, owner.LayerChanging
 			return nil
 		}
 		holder = owner
 	}
-	if live != nil && live.Cutting || holder != nil && holder.Cutting {
-		return ErrCutPending
+	if live != nil && live.LayerChanging || holder != nil && holder.LayerChanging {
+		return ErrLayerChanging
 	}
 	if live != nil {
 		if kept, err := ss.keepInTrash(live); err != nil {

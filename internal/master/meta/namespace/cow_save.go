@@ -175,7 +175,7 @@ const LiveFlags = ashlar.Denied | ashlar.Held
 // snapshotRecord returns a live inode without the fields that snapshots do not keep.
 func (s *SnapshotState) snapshotRecord(live *Inode) *Inode {
 	i := *live
-	i.Object, i.Cutting = wire.Object{Gen: 1, Layout: ashlar.Layout{ChunkSize: live.Object.Layout.ChunkSize}}, false
+	i.Object, i.LayerChanging = wire.Object{Gen: 1, Layout: ashlar.Layout{ChunkSize: live.Object.Layout.ChunkSize}}, false
 	i.Attr.Project = 0
 	i.Attr.Flags &^= LiveFlags
 	if i.Attr.Type == ashlar.TypeFile {
@@ -300,7 +300,7 @@ func (ss SnapshotStore) PassOn(volume ashlar.VolumeID, v key.Versioned, id, prev
 	return 0, nil
 }
 
-// SetBucketKey writes a hold, an index entry or the copy of a bucket, or deletes it if value is nil.
+// SetBucketKey writes a protection record, an index entry or the copy of a bucket, or deletes it if value is nil.
 func (o *Op) SetBucketKey(volume ashlar.VolumeID, k, value []byte) {
 	if epoch := o.Snapshots().State(volume).Epoch; epoch != 0 && o.Snapshots().KeepsBuckets(epoch) {
 		o.Damage = cmp.Or(o.Damage, o.Snapshots().saveValue(volume, k, value))

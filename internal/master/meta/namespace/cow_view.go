@@ -166,7 +166,7 @@ func (ss SnapshotStore) snapshotInode(s *Snapshot, ino ashlar.Inode) (*Inode, er
 		if err != nil {
 			return nil, err
 		}
-		i.Object, i.Cutting = owner.Object, owner.Cutting
+		i.Object, i.LayerChanging = owner.Object, owner.LayerChanging
 	}
 	i.Attr.Gen = uint32(s.ID) // a slot is reused, but a file handle is not
 	named := HasName(i)
@@ -337,7 +337,7 @@ func (ss SnapshotStore) LoadAt(k []byte, snapshot uint64, r key.Record) bool {
 }
 
 func (ss SnapshotStore) ProtectionAt(ino ashlar.Inode, snapshot uint64) (h Protection) {
-	ss.LoadAt(key.Hold(ino), snapshot, &h)
+	ss.LoadAt(key.Protection(ino), snapshot, &h)
 	return h
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // freshObject is the data of a new file: a layer and one group for the first
-// chunk, also if that is full: disks have room for what was closed before it is
+// chunk, also if that is full: disks have space for what was closed before it is
 // written. If no group can be had now, the layout is empty and Grow asks again.
 func (o *Op) freshObject(layer ashlar.LayerID, to destination) wire.Object {
 	obj := wire.Object{Layer: layer, Gen: 1, Layout: ashlar.Layout{ChunkSize: to.policy.ChunkSize}}
@@ -79,7 +79,7 @@ func (o *Op) open(m *wire.Open) (wire.Message, error) {
 }
 
 // writable reads a file whose data is about to change in place. If a snapshot or an S3 version needs
-// the present data, it fails with a NeedCut.
+// the present data, it fails with a NeedLayerChange.
 func (o *Op) writable(ino ashlar.Inode) (*Inode, error) {
 	i, err := o.changeableFile(ino)
 	if err != nil {
@@ -88,13 +88,13 @@ func (o *Op) writable(ino ashlar.Inode) (*Inode, error) {
 	return i, o.Snapshots().unshare(i)
 }
 
-// changeableFile reads a file whose content is about to change, which waits for a cut.
+// changeableFile reads a file whose content is about to change, which waits for a layer change.
 func (o *Op) changeableFile(ino ashlar.Inode) (*Inode, error) {
 	i, err := o.File(ino)
 	if err != nil {
 		return nil, err
 	}
-	if i.Cutting {
+	if i.LayerChanging {
 		return nil, o.Reject(ashlar.NotReady, "a truncation or snapshot of the file is in progress")
 	}
 	if err := o.checkContent(i); err != nil {

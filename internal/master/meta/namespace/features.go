@@ -18,7 +18,7 @@ type Handler func(o *Op, body wire.Message) (reply wire.Message, handled bool, e
 // BucketHooks lets package bucket keep the rules of S3 when a file protocol changes a file. These are the
 // only calls from this package into a package above it. Unless noted, the caller writes the inode.
 type BucketHooks interface {
-	// CheckVersionKept comes before a change of a file's content. It fails with a NeedCut if the change would destroy a version.
+	// CheckVersionKept comes before a change of a file's content. It fails with a NeedLayerChange if the change would destroy a version.
 	CheckVersionKept(o *Op, i *Inode) error
 	// KeepVersion ends such a freeze, and writes the inode. It reports whether it has called newClone, which
 	// returns an unnamed file with the old content.

@@ -108,7 +108,7 @@ func (o *Op) entry(i *Inode) *wire.Entry {
 		o.memory.answer = wire.Entry{Attr: i.Attr, Object: i.Object}
 		return &o.memory.answer
 	}
-	return &wire.Entry{Attr: i.Attr, Object: i.Object, Unsettled: i.Cutting}
+	return &wire.Entry{Attr: i.Attr, Object: i.Object, Unsettled: i.LayerChanging}
 }
 
 // addChanged adds the other inodes that were changed to an answer.

@@ -9,13 +9,13 @@ import (
 )
 
 // Layer is the record of a layer that lies in a stack with others. One without
-// children is the head of a file; the others are frozen, and no inode names
+// children is the top layer of a file; the others are frozen, and no inode names
 // them. A file whose data was never cloned has one layer and no such record.
 type Layer struct {
 	Parent   ashlar.LayerID // below it; 0 for none
 	Children []ashlar.LayerID
 	Groups   []ashlar.PGID // that hold chunks of a frozen layer
-	Inode    ashlar.Inode  // whose head it is, 0 of a frozen one
+	Inode    ashlar.Inode  // whose top layer it is, 0 of a frozen one
 }
 
 func (l *Layer) Fields(c *wire.Codec) {
@@ -32,7 +32,7 @@ func (o *Op) layer(id ashlar.LayerID) (l Layer, ok bool, err error) {
 	return l, ok, err
 }
 
-// stack puts heads over the layer of a file, which is frozen: the first is the
+// stack puts two top layers over the layer of a file, which is frozen: the first is the
 // file's, the second another's.
 func (o *Op) stack(i *Inode, tops []ashlar.LayerID, other ashlar.Inode) error {
 	if len(i.Object.Layout.Segments) == 0 { // no group has the layer, and discard would not remove its records

@@ -186,8 +186,8 @@ func (o *Op) Destroy(i *Inode) {
 	if i.Xattrs > 0 {
 		o.Snapshots().deleteXattrs(ino, xattrsAtOnce)
 	}
-	if i.Cutting {
-		o.Snapshots().discardDuringCut(i)
+	if i.LayerChanging {
+		o.Snapshots().discardDuringChange(i)
 	} else {
 		o.discard(i)
 	}

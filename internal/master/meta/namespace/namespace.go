@@ -47,9 +47,8 @@ type Env struct {
 	Opens  OpenTable
 	Placer Placer
 	Space  Space
-	// CutDone tells whether every group of a layer has recorded a generation
-	// and cut; nil for no.
-	CutDone func(ashlar.LayerID, ashlar.Generation) bool
+	// LayerChangeDone, unless nil, reports whether all groups of a layer have made the change to a generation.
+	LayerChangeDone func(ashlar.LayerID, ashlar.Generation) bool
 	// Together has new files lie in the same group as those that their client made before
 	// them: TogetherMax at most.
 	Together bool
@@ -63,7 +62,7 @@ type Env struct {
 	Summarize func(ashlar.Inode)
 	// Spreader, unless nil, gives large objects more than two segments.
 	Spreader Spreader
-	// Outgrown, unless nil, asks the leader to make the LimitCut of a file soon.
+	// Outgrown, unless nil, asks the leader to call NeedLayoutLimit for a file soon.
 	Outgrown func(ashlar.Inode)
 	// Sealed, unless 0, is the ID of the pending snapshot that the leader has taken for the operation.
 	Sealed uint64

@@ -81,7 +81,7 @@ func ScanKeys(tx key.Tx, lo, hi []byte, limit int) (keys [][]byte) {
 	return keys
 }
 
-// Load reads a record. A damaged record fails the operation in settle.
+// Load reads a record. A damaged record fails the operation in Finish.
 func (o *Op) Load(k []byte, r key.Record) bool {
 	ok, err := key.Load(o.Tx, k, r)
 	if err != nil {
@@ -93,8 +93,8 @@ func (o *Op) Load(k []byte, r key.Record) bool {
 // Steps returns a limit on the work of the operation.
 func (o *Op) Steps(limit int) int { return min(limit, cmp.Or(o.Env.StepsMax, limit)) }
 
-// Finish writes the accounts. It comes last, and fails only on a damaged
-// record.
+// Finish writes the quota accounts, the summaries and the record of the trash. It ends every operation that
+// changes inodes, and fails only on a damaged record.
 func (o *Op) Finish() error {
 	if err := o.quota().setMarks(); err != nil {
 		return err

@@ -17,7 +17,7 @@ type ownerQuotas struct{ op *Op }
 
 func (o *Op) owners() ownerQuotas { return ownerQuotas{o} }
 
-// ownerAccounts is a table of owners during one operation. settle writes it back.
+// ownerAccounts is a table of owners during one operation. Finish writes it back.
 type ownerAccounts struct {
 	OwnerTable
 	id   uint32
@@ -57,7 +57,7 @@ func (oq ownerQuotas) table() *ownerAccounts {
 	return oq.op.ownerAccounts
 }
 
-// loadTable reads a table, and reports whether it exists. A damaged record fails the operation in settle.
+// loadTable reads a table, and reports whether it exists. A damaged record fails the operation in Finish.
 func (oq ownerQuotas) loadTable(id uint32) bool {
 	t := &ownerAccounts{id: id}
 	ok, err := key.Load(oq.op.Tx, key.OwnerTable(id), &t.OwnerTable)

@@ -45,7 +45,7 @@ func (r *volumePools) Fields(c *wire.Codec) {
 	})
 }
 
-// poolsMax leaves room for the pools that a restore of the metadata finds on the disks.
+// poolsMax leaves space for the pools that a restore of the metadata finds on the disks.
 const poolsMax = 2 * wire.PoolsMax
 
 func (r *volumePools) several() bool { return len(r.List) > 1 }
@@ -55,7 +55,7 @@ func (r *volumePools) index(pool uint32) int {
 	return slices.IndexFunc(r.List, func(p UsedPool) bool { return p.ID == pool })
 }
 
-// recordOf returns the record of a volume, which is empty if it has none. A damaged record fails the operation in settle.
+// recordOf returns the record of a volume, which is empty if it has none. A damaged record fails the operation in Finish.
 func (vp poolChooser) recordOf(v ashlar.VolumeID) (r volumePools) {
 	if vp.op.cache != nil { // the leader places the files that a client creates
 		return r

@@ -40,27 +40,27 @@ func (h *Protection) Fields(c *wire.Codec) {
 	wire.I64(c, &h.Deadline)
 }
 
-// ProtectionOf returns the hold of an inode, or the zero value. A damaged record fails the operation
-// in settle.
+// ProtectionOf returns the protection record of an inode, or the zero value. A damaged record fails the operation
+// in Finish.
 func (o *Op) ProtectionOf(i *Inode) Protection {
 	if i.Attr.Flags&ashlar.Held == 0 {
 		return Protection{}
 	}
 	h := new(Protection)
-	if _, err := key.Load(o.Tx, key.Hold(i.Attr.Inode), h); err != nil {
+	if _, err := key.Load(o.Tx, key.Protection(i.Attr.Inode), h); err != nil {
 		o.Damage = err
 	}
 	return *h
 }
 
-// SetProtection stores the hold of an inode. The caller writes the inode.
+// SetProtection stores the protection record of an inode. The caller writes the inode.
 func (o *Op) SetProtection(i *Inode, h Protection) {
 	if h != (Protection{}) {
 		i.Attr.Flags |= ashlar.Held
-		o.SetBucketKey(i.Volume, key.Hold(i.Attr.Inode), key.Encode(&h))
+		o.SetBucketKey(i.Volume, key.Protection(i.Attr.Inode), key.Encode(&h))
 	} else if i.Attr.Flags&ashlar.Held != 0 {
 		i.Attr.Flags &^= ashlar.Held
-		o.SetBucketKey(i.Volume, key.Hold(i.Attr.Inode), nil)
+		o.SetBucketKey(i.Volume, key.Protection(i.Attr.Inode), nil)
 	}
 }
 
@@ -131,7 +131,7 @@ func WriteOnceAmong(tx key.Tx, inodes []ashlar.Inode) map[ashlar.Inode]bool {
 	for _, ino := range inodes {
 		lo, hi = min(lo, ino), max(hi, ino)
 	}
-	tx.Scan(key.Hold(lo), append(key.Hold(hi), 0), func(_, _ []byte) bool {
+	tx.Scan(key.Protection(lo), append(key.Protection(hi), 0), func(_, _ []byte) bool {
 		held = true
 		return false
 	})

@@ -13,8 +13,7 @@ type directoryQuotas struct{ op *Op }
 
 func (o *Op) quota() directoryQuotas { return directoryQuotas{o} }
 
-// quotaOf returns the account of the project that an inode is the directory of,
-// nil if it is of none.
+// quotaOf returns the account of the quota that is set on a directory, or nil.
 func (dq directoryQuotas) quotaOf(i *Inode) *account {
 	if i.Attr.Project == 0 || i.Attr.Type != ashlar.TypeDir {
 		return nil

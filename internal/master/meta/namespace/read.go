@@ -199,7 +199,7 @@ func (o *Op) listAttrs(r *wire.ReaddirReply) error {
 		if err != nil {
 			return err
 		}
-		e.Attr, e.Object, e.Unsettled = i.Attr, i.Object, i.Cutting
+		e.Attr, e.Object, e.Unsettled = i.Attr, i.Object, i.LayerChanging
 		segments += len(i.Object.Layout.Segments)
 	}
 	return nil

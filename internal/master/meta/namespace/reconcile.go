@@ -30,14 +30,14 @@ func OfflineOp(tx key.Tx, now int64) *Op {
 	return &Op{Tx: tx, Env: env, Cred: &ashlar.Cred{}, Name: "reconcile metadata", IgnoreQuotas: true}
 }
 
-// PendingCut returns the truncation or freeze of a file whose field Cutting is set.
-func PendingCut(tx key.Tx, i *Inode) (gen ashlar.Generation, size uint64, tops []ashlar.LayerID, err error) {
-	var r cutRecord
-	err = OfflineOp(tx, 0).loadCut(i, &r)
+// PendingLayerChange returns the truncation or freeze of a file whose field LayerChanging is set.
+func PendingLayerChange(tx key.Tx, i *Inode) (gen ashlar.Generation, size uint64, tops []ashlar.LayerID, err error) {
+	var r layerChange
+	err = OfflineOp(tx, 0).loadLayerChange(i, &r)
 	return r.Gen, r.Size, r.Tops, err
 }
 
-// FinishFreezeForClone ends the pending freeze of a file. The caller must give the second head to a file.
+// FinishFreezeForClone ends the pending freeze of a file. The caller must give the second top layer to a file.
 func FinishFreezeForClone(tx key.Tx, now int64, i *Inode, tops []ashlar.LayerID) error {
 	o := OfflineOp(tx, now)
 	i, err := o.File(i.Attr.Inode)
@@ -85,8 +85,8 @@ func (e *Evaluator) SetContent(tx key.Tx, now int64, ino ashlar.Inode, c *Conten
 	if err != nil {
 		return err
 	}
-	if i.Cutting {
-		tx.Delete(key.Cut(i.Object.Layer))
+	if i.LayerChanging {
+		tx.Delete(key.LayerChange(i.Object.Layer))
 	}
 	if err := o.setContent(i, c); err != nil {
 		return err
@@ -95,10 +95,10 @@ func (e *Evaluator) SetContent(tx key.Tx, now int64, ino ashlar.Inode, c *Conten
 }
 
 func (o *Op) setContent(i *Inode, c *Content) error {
-	i.Object, i.Cutting = c.Object, len(c.Tops) > 0
+	i.Object, i.LayerChanging = c.Object, len(c.Tops) > 0
 	o.pools().useLayout(i)
-	if i.Cutting {
-		key.Store(o.Tx, key.Cut(c.Object.Layer), &cutRecord{Inode: i.Attr.Inode, Gen: c.Object.Gen + 1, Size: c.Size, Tops: c.Tops})
+	if i.LayerChanging {
+		key.Store(o.Tx, key.LayerChange(c.Object.Layer), &layerChange{Inode: i.Attr.Inode, Gen: c.Object.Gen + 1, Size: c.Size, Tops: c.Tops})
 	}
 	if c.Modified != 0 {
 		o.Stamp(i)

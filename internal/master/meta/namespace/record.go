@@ -21,9 +21,9 @@ type Inode struct {
 	Entries    uint64 // names in it
 	NextCookie uint64
 
-	// Of a regular file. Cutting says that a cut of its layer is pending.
-	Object  wire.Object
-	Cutting bool
+	// Of a regular file. LayerChanging says that a layer change of its layer is pending.
+	Object        wire.Object
+	LayerChanging bool
 
 	Target string // of a symbolic link
 
@@ -59,7 +59,7 @@ func (i *Inode) Fields(c *wire.Codec) {
 	case ashlar.TypeFile:
 		wire.U64(c, &a.Size)
 		i.Object.Fields(c)
-		wire.Bool(c, &i.Cutting)
+		wire.Bool(c, &i.LayerChanging)
 	case ashlar.TypeSymlink:
 		wire.Text(c, &i.Target, ashlar.SymlinkMax)
 		a.Size = uint64(len(i.Target))
@@ -166,30 +166,29 @@ func (d *Deletion) Fields(c *wire.Codec) {
 	wire.U32s(c, &d.Groups, groupsMax)
 }
 
-// cutRecord is the record of a cut that is under way.
-type cutRecord struct {
+// layerChange is the record of a truncation or freeze in progress.
+type layerChange struct {
 	Inode ashlar.Inode
-	Gen   ashlar.Generation // that the cut raises the layer to
+	Gen   ashlar.Generation // the new generation of the layer
 	Size  uint64
-	// Op is the encoded operation that needs the cut, empty if it is not known:
-	// it has its result as soon as the cut is done, whoever leads then (I-3).
+	// Op is the encoded operation that waits for the change, or empty. Any leader can then complete it (I-3).
 	Op []byte
 	// Tops are the layers that will lie over this one if it is frozen.
 	Tops []ashlar.LayerID
-	// KeepsVersion is as in NeedCut.
+	// KeepsVersion is as in NeedLayerChange.
 	KeepsVersion bool
 }
 
-// cutOpMax bounds the operation in a cutRecord, in bytes.
-const cutOpMax = 64 << 10
+// waitingOpMax bounds the operation in a layerChange, in bytes.
+const waitingOpMax = 64 << 10
 
 // Fields implements key.Record. Version 3 has no KeepsVersion.
-func (r *cutRecord) Fields(c *wire.Codec) {
+func (r *layerChange) Fields(c *wire.Codec) {
 	v := key.VersionSince(c, 3, 4)
 	wire.U64(c, &r.Inode)
 	wire.U64(c, &r.Gen)
 	wire.U64(c, &r.Size)
-	wire.Blob(c, &r.Op, cutOpMax)
+	wire.Blob(c, &r.Op, waitingOpMax)
 	wire.U64s(c, &r.Tops, wire.HeadsMax)
 	if v >= 4 {
 		wire.Bool(c, &r.KeepsVersion)
@@ -197,7 +196,7 @@ func (r *cutRecord) Fields(c *wire.Codec) {
 }
 
 // operation is what Op holds, nil if that is nothing.
-func (r *cutRecord) operation() *wire.Operation {
+func (r *layerChange) operation() *wire.Operation {
 	o := new(wire.Operation)
 	if len(r.Op) == 0 || wire.Decode(r.Op, o) != nil {
 		return nil

@@ -22,7 +22,7 @@ func (r *recount) Fields(c *wire.Codec) {
 	wire.U64(c, &r.Cookie)
 }
 
-// marking is a directory that settle is to mark.
+// marking is a directory that Finish is to mark.
 type marking struct {
 	dir  ashlar.Inode
 	sake uint32
@@ -65,9 +65,9 @@ func (dq directoryQuotas) unmark(dir ashlar.Inode) error {
 // countMark counts marks for a project, which may be gone with all that was in
 // it.
 func (dq directoryQuotas) countMark(sake uint32, n int64) {
-	known := slices.ContainsFunc(dq.op.accounts, func(a *account) bool { return a.project == sake })
-	if !known {
-		if _, known = dq.op.Tx.Get(key.Quota(dq.op.partition, sake)); !known {
+	exists := slices.ContainsFunc(dq.op.accounts, func(a *account) bool { return a.project == sake })
+	if !exists {
+		if _, exists = dq.op.Tx.Get(key.Quota(dq.op.partition, sake)); !exists {
 			return
 		}
 	}

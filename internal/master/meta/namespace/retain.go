@@ -6,10 +6,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Retention is the record of an orphan. An orphan that a lost session had open is retained for a
+// Retention is the record of an orphan. An orphan that an expired session had open is retained for a
 // while, because its client may only be paused. The zero value retains nothing.
 type Retention struct {
-	Session ashlar.SessionID // the newest lost session that had it open
+	Session ashlar.SessionID // the newest expired session that had it open
 	Until   int64            // operation time
 }
 
@@ -27,7 +27,7 @@ func RetentionOf(tx key.Tx, ino ashlar.Inode) (r Retention, ok bool, err error) 
 	return r, ok, err
 }
 
-// Retain keeps an orphan for a lost session. It does nothing if the inode is no orphan.
+// Retain keeps an orphan for an expired session. It does nothing if the inode is no orphan.
 func Retain(tx key.Tx, ino ashlar.Inode, s ashlar.SessionID, until int64) error {
 	r, ok, err := RetentionOf(tx, ino)
 	if ok {

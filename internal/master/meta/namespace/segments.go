@@ -17,7 +17,7 @@ import (
 //
 // A layout without a limit maps every chunk, so a new segment changes the place of some chunks. No client
 // may use the old layout for them afterwards. An upload writes only where it was told to. For images and
-// files, a cut at their present size raises the generation first (I-10).
+// files, a truncation at their present size raises the generation first (I-10).
 
 // Spreader places the later segments of large objects. placement.Table describes its methods.
 type Spreader interface {
@@ -86,8 +86,8 @@ func (o *Op) ExtendUpload(i *Inode, chunk uint32, size uint64) error {
 	return nil
 }
 
-// enlarge adds the segments for a larger size that a client sets. For an image, it may fail with a NeedCut.
-// If the file has a cut, all groups must have made it.
+// enlarge adds the segments for a larger size that a client sets. For an image, it may fail with a NeedLayerChange.
+// If the file has a layer change, all groups must have made it.
 func (o *Op) enlarge(i *Inode, size uint64) error {
 	l := &i.Object.Layout
 	if o.Env.Spreader == nil || o.predicted || len(l.Segments) < 2 {
@@ -114,8 +114,8 @@ func (o *Op) enlarge(i *Inode, size uint64) error {
 	adopts := len(longest.Segments) > n && size > uint64(longest.Segments[n].First)*uint64(l.ChunkSize)
 	switch {
 	case i.Attr.Size == 0 || !adopts && !o.outgrows(l, to, size):
-	case !i.Cutting:
-		need := newNeedCut(i, i.Attr.Size, i.Object.Gen+1, false)
+	case !i.LayerChanging:
+		need := newTruncation(i, i.Attr.Size, i.Object.Gen+1, false)
 		need.Enlarges = true
 		return need
 	default:
@@ -181,28 +181,28 @@ func (o *Op) noteOutgrown(i *Inode, size uint64) {
 	}
 }
 
-// LimitCut returns the cut after which a file's layout has a limit, or nil if the file needs none. The cut
-// removes all data beyond the file's size, so no client may hold a lease on the file when it begins.
-func LimitCut(tx key.Tx, ino ashlar.Inode) (*NeedCut, error) {
+// NeedLayoutLimit returns the layer change that gives a file's layout a limit, or nil if the file needs none. The
+// change removes all data beyond the file's size, so no client may hold a lease on the file when it begins.
+func NeedLayoutLimit(tx key.Tx, ino ashlar.Inode) (*NeedLayerChange, error) {
 	var i Inode
 	if ok, err := key.Load(tx, key.Inode(ino), &i); !ok || err != nil {
 		return nil, err
 	}
 	i.Attr.Inode = ino
-	if l := &i.Object.Layout; i.Cutting || l.Limit != 0 || len(l.Segments) == 0 || i.Attr.Size == 0 {
+	if l := &i.Object.Layout; i.LayerChanging || l.Limit != 0 || len(l.Segments) == 0 || i.Attr.Size == 0 {
 		return nil, nil
 	}
-	return newNeedCut(&i, i.Attr.Size, i.Object.Gen+1, false), nil
+	return newTruncation(&i, i.Attr.Size, i.Object.Gen+1, false), nil
 }
 
-// keepsSize reports whether a cut only raises the generation, for a change of the layout.
-func (r *cutRecord) keepsSize(i *Inode) bool {
+// keepsSize reports whether a layer change only raises the generation, for a change of the layout.
+func (r *layerChange) keepsSize(i *Inode) bool {
 	return len(r.Tops) == 0 && r.Size == i.Attr.Size && r.Size > 0
 }
 
-// endLimitCut completes a cut that has kept the size. It changes no attribute of the file.
-func (o *Op) endLimitCut(i *Inode) error {
-	// The cut of an image ends here if its resize has failed.
+// endLayoutChange completes a layer change that has kept the size. It changes no attribute of the file.
+func (o *Op) endLayoutChange(i *Inode) error {
+	// The layer change of an image ends here if its resize has failed.
 	if vol, err := o.Volume(i.Volume); err == nil && !IsImageVolume(vol) {
 		i.Object.Layout.Limit = stripeSetEnd(&i.Object.Layout, i.Attr.Size)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Shared tells whether a tenant has a file open.
+// Shared tells whether an NFS client has a file open.
 func Shared(tx key.Tx, ino ashlar.Inode) bool {
 	_, ok := tx.Get(key.Share(ino))
 	return ok

@@ -35,7 +35,7 @@ type trashWork struct {
 	record, was Trash
 }
 
-// Record returns the trash of a volume. settle writes it back.
+// Record returns the trash of a volume. Finish writes it back.
 func (tb TrashStore) Record(v ashlar.VolumeID) *Trash {
 	w := &tb.op.trashWork
 	if w.volume != v {
@@ -197,7 +197,7 @@ func (tb TrashStore) trashOrDestroy(i *Inode) {
 	case !ok:
 		tb.op.Destroy(i)
 		return
-	case i.Cutting: // the size of a trashed file must not change
+	case i.LayerChanging: // the size of a trashed file must not change
 		key.StoreMark(tb.op.Tx, key.Orphan(ino))
 		tb.op.Put(i)
 		return

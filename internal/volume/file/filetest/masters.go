@@ -218,7 +218,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 	if need, ok := errors.AsType[*snapshot.NeedSnapshot](err); ok {
 		r, err = c.snapshot(need, env, o)
 	}
-	for n := meta.AsNeedCut(err); n != nil; n = meta.AsNeedCut(err) {
+	for n := meta.AsNeedLayerChange(err); n != nil; n = meta.AsNeedLayerChange(err) {
 		if inos, _ := leasing.AsksOf(o.Body); c.leases.Blocked(o.Session, inos, wire.LeaseNone) {
 			return nil, &leasing.Recall{Inodes: inos} // here nothing can wait once the cut has begun
 		}
@@ -291,9 +291,9 @@ func (c *Cluster) snapshot(need *snapshot.NeedSnapshot, env *meta.Env, o *wire.O
 }
 
 // cut makes a cut, and the change that needs it (I-10). c.mu must be held.
-func (c *Cluster) cut(n *meta.NeedCut, env *meta.Env, o *wire.Operation) error {
+func (c *Cluster) cut(n *meta.NeedLayerChange, env *meta.Env, o *wire.Operation) error {
 	n.Op = o
-	if err := meta.BeginCut(&c.tx, n); err != nil {
+	if err := meta.BeginLayerChange(&c.tx, n); err != nil {
 		return err
 	}
 	c.tx.Commit()
@@ -320,15 +320,15 @@ func (c *Cluster) DelayNextCut() (finish func() error) {
 }
 
 // finishCut makes a logged cut and its change. c.mu must be held.
-func (c *Cluster) finishCut(n *meta.NeedCut, env *meta.Env) error {
+func (c *Cluster) finishCut(n *meta.NeedLayerChange, env *meta.Env) error {
 	c.cutObject(n)
 	done := *env
-	done.CutDone = func(ashlar.LayerID, ashlar.Generation) bool { return true }
+	done.LayerChangeDone = func(ashlar.LayerID, ashlar.Generation) bool { return true }
 	_, _, err := c.leasing.Evaluate(&c.tx, &done, n.Op)
 	if leasing.AsRecall(err) != nil {
 		panic(err)
 	}
-	err = meta.FinishCut(&c.tx, &done, n)
+	err = meta.FinishLayerChange(&c.tx, &done, n)
 	c.commit()
 	return err
 }

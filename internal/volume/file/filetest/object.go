@@ -24,7 +24,7 @@ const merged = ^ashlar.Generation(0)
 
 // cutObject makes a layer shorter, or puts its bytes into the two over it. c.mu must be
 // held.
-func (c *Cluster) cutObject(n *meta.NeedCut) {
+func (c *Cluster) cutObject(n *meta.NeedLayerChange) {
 	o := c.object(n.Layer)
 	if n.Freeze {
 		for _, head := range n.Cuts[0].Heads {

@@ -84,7 +84,7 @@ func (b *bucketOp) deadline(l wire.ObjectLock) int64 {
 	return b.ns.Env.Uptime + (l.Until - b.lockTime)
 }
 
-// storeLock stores a hold with a new lock. The caller writes the inode.
+// storeLock stores a protection record with a new lock. The caller writes the inode.
 func (b *bucketOp) storeLock(i *namespace.Inode, h namespace.Protection) {
 	h.LockedIn, h.Frozen = b.Root, h.Frozen && !protects(h.Lock)
 	b.ns.SetProtection(i, h)
@@ -137,7 +137,7 @@ func (b *bucketOp) changeLock(s *slot, v *version, m *wire.SetObject) error {
 	return nil
 }
 
-// changedProtection applies a change to a hold. It refuses to weaken a running retention period.
+// changedProtection applies a change to a protection record. It refuses to weaken a running retention period.
 func (b *bucketOp) changedProtection(h namespace.Protection, m *wire.SetObject) (namespace.Protection, error) {
 	if h.Locked(b.ns.Env, false) && h.LockedIn != b.Root {
 		return h, ashlar.E(b.ns.Name, ashlar.NotOwner, "", namespace.ErrLocked)

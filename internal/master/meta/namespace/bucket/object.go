@@ -156,8 +156,8 @@ func (b *bucketOp) logKey(name string) *namespace.LogLine {
 	return b.ns.Log(b.ns.Name).Name(b.Root, name)
 }
 
-// trimStaged cuts a staged clone that is longer than its object. This comes before the freeze that
-// supersede may need: a finished cut remains if the operation has to wait again, but a freeze does not.
+// trimStaged truncates a staged clone that is longer than its object. This comes before the freeze that
+// supersede may need: a finished truncation remains if the operation has to wait again, but a freeze does not.
 func (b *bucketOp) trimStaged(m *wire.PutObject) error {
 	if m.Info.Upload == 0 || m.Inode == 0 {
 		return nil

@@ -62,7 +62,7 @@ func versionedKeys(o *namespace.Op, i *namespace.Inode) (keys []objectKey, err e
 	return keys, o.Damage
 }
 
-// CheckVersionKept fails with a NeedCut if a change of a file's content would destroy a version. Clients
+// CheckVersionKept fails with a NeedLayerChange if a change of a file's content would destroy a version. Clients
 // report to the masters before they first write under a lease, so no write precedes this check.
 func (FileHooks) CheckVersionKept(o *namespace.Op, i *namespace.Inode) error {
 	keys, err := versionedKeys(o, i)

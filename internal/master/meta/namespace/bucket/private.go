@@ -50,5 +50,5 @@ func (b *bucketOp) setBucketUser(m *wire.SetBucketUser) (*wire.Empty, error) {
 	return &wire.Empty{}, nil
 }
 
-// bucketUsersMax leaves room for the four other entries of an ACL.
+// bucketUsersMax leaves space for the four other entries of an ACL.
 const bucketUsersMax = acl.EntriesMax - 4

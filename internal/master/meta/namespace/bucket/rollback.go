@@ -144,13 +144,13 @@ func (o Rollback) liveCopy(root ashlar.Inode) *bucketCopy {
 	return c
 }
 
-// RestoreKey gives a hold or a key of an index its value in the target snapshot.
+// RestoreKey gives a protection record or a key of an index its value in the target snapshot.
 func (o Rollback) RestoreKey(v key.Versioned, budget *int) error {
 	*budget -= 512 + 4*len(v)
 	if v.Kind() == key.KindBucketCopy || !o.Buckets {
 		return nil
 	}
-	if v.Kind() == key.KindHold { // restoreInode and removeNewer handle an inode that only one side has
+	if v.Kind() == key.KindProtection { // restoreInode and removeNewer handle an inode that only one side has
 		past, err := o.ns.Snapshots().InodeAt(v.Owner(), o.Target)
 		if i := o.ns.InodeIfAny(v.Owner()); past.Inode != nil && o.ns.Snapshots().Contains(0, i) {
 			o.RestoreProtection(i)
@@ -186,7 +186,7 @@ func (o Rollback) RepairObject(v key.Versioned, budget *int) (complete bool, err
 	switch v.Kind() {
 	case key.KindInode:
 		err = o.restoreETag(v.Owner(), budget)
-	case key.KindHold:
+	case key.KindProtection:
 		if i := o.ns.InodeIfAny(v.Owner()); namespace.HasName(i) {
 			o.pinPath(i)
 			*budget -= 1024

@@ -37,12 +37,12 @@ type lockedVersion struct {
 	old   bool
 }
 
-// lockedVersionOf returns the locked version that a changed key leads to, or nil. The hold of a file
+// lockedVersionOf returns the locked version that a changed key leads to, or nil. The protection record of a file
 // stands for the version at its path.
 func (o Rollback) lockedVersionOf(v key.Versioned) *lockedVersion {
 	var e wire.BucketEntry
 	switch v.Kind() {
-	case key.KindHold:
+	case key.KindProtection:
 		e.Inode = v.Owner()
 	case key.KindUnmapped, key.KindVersion:
 		e = EntryAt(o.ns, v, 0)
@@ -51,12 +51,12 @@ func (o Rollback) lockedVersionOf(v key.Versioned) *lockedVersion {
 		return nil
 	}
 	i := o.ns.InodeIfAny(e.Inode)
-	if i == nil || v.Kind() == key.KindHold && !namespace.HasName(i) {
+	if i == nil || v.Kind() == key.KindProtection && !namespace.HasName(i) {
 		return nil
 	}
 	r, _ := recordAt(o.ns, i, 0)
 	l := &lockedVersion{root: v.Owner(), key: e.Key, id: cmp.Or(e.ID, r.Version), inode: i, etag: r.Info.ETag, old: e.Position != 0}
-	if v.Kind() == key.KindHold {
+	if v.Kind() == key.KindProtection {
 		l.root, l.key = KeyAt(o.ns, i, 0)
 	}
 	return l
@@ -198,7 +198,7 @@ func (o Rollback) keepsEntry(v key.Versioned) bool {
 	return o.ns.Snapshots().LoadAt(key.Indexed(key.KindVersion, v.Owner(), name, number), 0, &old) && old.Inode != 0 && o.Survives(old.Inode)
 }
 
-// RestoreProtection gives an inode the hold of the target snapshot, but leaves a running lock in place. The caller writes the inode.
+// RestoreProtection gives an inode the protection record of the target snapshot, but leaves a running lock in place. The caller writes the inode.
 func (o Rollback) RestoreProtection(i *namespace.Inode) {
 	h, live := o.ns.Snapshots().ProtectionAt(i.Attr.Inode, o.Target), o.ns.Snapshots().ProtectionAt(i.Attr.Inode, 0)
 	if live.Lock.LegalHold == wire.LegalHoldOn {

@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Snapshots save the holds and the indexes of buckets like directory entries, and an index entry counts
+// Snapshots save the protection records and the indexes of buckets like directory entries, and an index entry counts
 // as a name of its file. The record and the configuration of a bucket lie outside its volume. Each
 // snapshot therefore begins by updating a copy of them in the volume, which is saved in the same way.
 

@@ -156,7 +156,7 @@ func (b *bucketOp) claimPart(m *wire.ClaimPart) (*wire.Upload, error) {
 	}
 	claim := u.claim(m, p)
 	if claim == wire.ClaimGranted {
-		if staging.Cutting {
+		if staging.LayerChanging {
 			return nil, b.ns.Reject(ashlar.NotReady, "the multipart upload is being completed, and accepts no parts meanwhile")
 		}
 		end := uint64(m.Number-1)*u.SlotSize + m.Size

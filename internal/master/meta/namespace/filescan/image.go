@@ -8,10 +8,10 @@ import (
 	"github.com/ashlarfs/ashlar/report"
 )
 
-// imageDocuments begins the names of the documents that describe images: see ashlar.ImageDocument.
+// imageDocuments begins the names of the configuration records that describe images: see ashlar.ImageDocument.
 const imageDocuments = "image/"
 
-// ImageFiles is the part of an image's document that names its files.
+// ImageFiles is the part of an image's configuration record that names its files.
 type ImageFiles struct {
 	Name      string `json:"-"` // POOL/NAME
 	Inode     ashlar.Inode
@@ -36,7 +36,7 @@ func Images(tx key.Tx) (all []*ImageFiles, err error) {
 	return all, err
 }
 
-// decodeImage decodes the document of an image. It returns nil if no client can open the image.
+// decodeImage decodes the configuration record of an image. It returns nil if no client can open the image.
 func decodeImage(k, v []byte) (*ImageFiles, error) {
 	var doc key.DocumentRecord
 	if err := key.Decode(v, &doc); err != nil {

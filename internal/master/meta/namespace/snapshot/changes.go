@@ -39,7 +39,7 @@ func listChanges(o *namespace.Op, m *wire.ListChanges, objects bool) (wire.Messa
 		return nil, err
 	}
 	keys, next := changedKeys(o, between, m.After, wire.ChangesMax)
-	if next != nil && next.Kind() > key.KindHold { // the indexes of a bucket come last, and have long keys
+	if next != nil && next.Kind() > key.KindProtection { // the indexes of a bucket come last, and have long keys
 		next = key.VersionedOf(key.Inode(next.Owner() + 1))
 	}
 	list := &wire.ChangeList{Next: next}
@@ -59,7 +59,7 @@ func listChanges(o *namespace.Op, m *wire.ListChanges, objects bool) (wire.Messa
 		switch {
 		case v.Kind() == key.KindInode:
 			list.List = appendInodeChange(list.List, v.Owner(), before, after)
-		case v.Kind() == key.KindHold && objects && before.Inode != nil && after.Inode != nil:
+		case v.Kind() == key.KindProtection && objects && before.Inode != nil && after.Inode != nil:
 			list.List = append(list.List, wire.Change{Inode: v.Owner(), Before: v.Owner(), After: v.Owner(), Data: before.Data != after.Data})
 		case v.Kind() == key.KindDentry && before.Inode != nil && after.Inode != nil:
 			if list.List, err = appendEntryChange(o, list.List, v, m); err != nil {

@@ -199,7 +199,7 @@ func takeSlot(s *namespace.SnapshotState, all []*namespace.Snapshot) ashlar.Part
 	}
 }
 
-// Truncation identifies a pending cut that removes data.
+// Truncation identifies a pending truncation that removes data.
 type Truncation struct {
 	Layer ashlar.LayerID
 	Gen   ashlar.Generation
@@ -207,8 +207,8 @@ type Truncation struct {
 
 // Truncations returns the truncations that are in progress in a volume.
 func Truncations(tx key.Tx, volume ashlar.VolumeID) (list []Truncation, err error) {
-	cuts, err := namespace.Cuts(tx, key.VolumePartition)
-	for _, n := range cuts {
+	changes, err := namespace.LayerChanges(tx, key.VolumePartition)
+	for _, n := range changes {
 		if !n.Freeze && namespace.VolumeOfInode(tx, n.Inode) == volume {
 			list = append(list, Truncation{n.Layer, n.Gen})
 		}

@@ -84,7 +84,7 @@ type RollbackStep uint8
 const (
 	RollbackEnded   RollbackStep = iota // it is complete, or has not started
 	RollbackMore                        // the next batch can follow at once
-	RollbackWaiting                     // a pending cut has to end first
+	RollbackWaiting                     // a pending layer change has to end first
 )
 
 // ContinueRollback restores up to limit keys. No client may hold a lease in the volume.
@@ -113,7 +113,7 @@ func ContinueRollback(tx key.Tx, env *namespace.Env, volume ashlar.VolumeID, lim
 		done, err = o.eachKey(limit, o.buckets.PromoteLockedFolder)
 	}
 	switch {
-	case errors.Is(err, namespace.ErrCutPending):
+	case errors.Is(err, namespace.ErrLayerChanging):
 		step = RollbackWaiting
 	case err != nil:
 		return RollbackEnded, err
@@ -151,8 +151,8 @@ func (o rollbackOp) eachKey(limit int, step func(v key.Versioned, budget *int) (
 
 // endRollback lets clients continue once all restored files that they have open have new layers.
 func endRollback(o *namespace.Op, volume ashlar.VolumeID) (RollbackStep, error) {
-	cuts, err := namespace.Cuts(o.Tx, key.VolumePartition)
-	if err != nil || slices.ContainsFunc(cuts, func(n *namespace.NeedCut) bool { return namespace.VolumeOfInode(o.Tx, n.Inode) == volume }) {
+	changes, err := namespace.LayerChanges(o.Tx, key.VolumePartition)
+	if err != nil || slices.ContainsFunc(changes, func(n *namespace.NeedLayerChange) bool { return namespace.VolumeOfInode(o.Tx, n.Inode) == volume }) {
 		return RollbackWaiting, err
 	}
 	o.Tx.Delete(key.Rollback(volume))
@@ -161,7 +161,7 @@ func endRollback(o *namespace.Op, volume ashlar.VolumeID) (RollbackStep, error) 
 
 // restoreKey gives a key its value in the target snapshot.
 func (o rollbackOp) restoreKey(v key.Versioned, budget *int) (complete bool, err error) {
-	if v.Kind() >= key.KindHold {
+	if v.Kind() >= key.KindProtection {
 		err := o.buckets.RestoreKey(v, budget)
 		return err == nil, err
 	}

@@ -23,7 +23,7 @@ func (o rollbackOp) restoreInode(past namespace.PastInode) error {
 	}
 	i, unchanged := *past.Inode, o.leavesData(now, past)
 	if unchanged {
-		i.Object, i.Cutting = live.Object, live.Cutting
+		i.Object, i.LayerChanging = live.Object, live.LayerChanging
 	} else if i.Attr.Type == ashlar.TypeFile {
 		if err := o.ns.Snapshots().RestoreData(&i, past, live); err != nil {
 			return err

@@ -9,48 +9,43 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// NeedCut is the error of an operation that makes a file with data shorter, or
-// clones it: it can be answered only after every group of the layout has recorded
-// the raised generation and cut, or frozen, the layer (I-10). The master
+// NeedLayerChange is the error of an operation that truncates or freezes the layer of a file. The operation
+// can complete only after every group of the layout has made that change and recorded the new generation (I-10).
+// The leader
 //
-//  1. logs BeginCut, unless Pending: then somebody has, and drives it;
-//  2. sends Cuts to the primaries, each with its group's epoch filled in, and
-//     again until every one has answered;
-//  3. evaluates the operation that was logged with it once more with Env.CutDone true for Layer and
-//     Gen, which sets size and generation, and then, in the same batch,
-//     FinishCut, which does so if the evaluation has not.
+//  1. commits BeginLayerChange, unless Pending says that another operation has done so;
+//  2. sends Cuts to the primaries, with each group's epoch, until all have replied;
+//  3. evaluates the operation again with Env.LayerChangeDone, and calls FinishLayerChange in the same batch.
 //
-// Until then the inode shows its old size and generation. A new leader goes
-// on with what Cuts lists.
-type NeedCut struct {
+// Until then the inode shows its old size and generation. A new leader resumes the changes that LayerChanges lists.
+type NeedLayerChange struct {
 	Inode   ashlar.Inode
 	Layer   ashlar.LayerID
-	Gen     ashlar.Generation // that the cut raises the layer to
+	Gen     ashlar.Generation // the new generation of the layer
 	Size    uint64            // that the file will have
 	Pending bool
-	Freeze  bool       // nothing is cut: the layer is frozen under two others
+	Freeze  bool       // the layer is frozen under two new top layers, and loses no data
 	Cuts    []wire.Cut // one for each group of the layout
-	// Enlarges says that the cut only prepares an image for a larger size.
+	// Enlarges says that the layer change only prepares an image for a larger size.
 	Enlarges bool
 	// KeepsVersion says that the freeze ends by keeping the file's content as an old version of its S3 object.
 	KeepsVersion bool
-	// Op is the operation that needs the cut; BeginCut logs it, Cuts tells it
-	// to the next leader. It may be nil.
+	// Op is the waiting operation, or nil. BeginLayerChange stores it for the next leader.
 	Op *wire.Operation
 }
 
-func (n *NeedCut) Error() string {
+func (n *NeedLayerChange) Error() string {
 	if n.Freeze {
 		return fmt.Sprintf("layer %d must first be frozen at generation %d", n.Layer, n.Gen)
 	}
 	return fmt.Sprintf("layer %d must first be truncated to %d bytes at generation %d", n.Layer, n.Size, n.Gen)
 }
 
-// Unwrap makes a NeedCut that reaches a client a refusal to be retried.
-func (n *NeedCut) Unwrap() error { return ashlar.NotReady }
+// Unwrap makes a NeedLayerChange that reaches a client a refusal to be retried.
+func (n *NeedLayerChange) Unwrap() error { return ashlar.NotReady }
 
-func newNeedCut(i *Inode, size uint64, gen ashlar.Generation, pending bool) *NeedCut {
-	n := &NeedCut{Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: gen, Size: size, Pending: pending}
+func newTruncation(i *Inode, size uint64, gen ashlar.Generation, pending bool) *NeedLayerChange {
+	n := &NeedLayerChange{Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: gen, Size: size, Pending: pending}
 	l := &i.Object.Layout
 	from := l.Chunks(size)
 	for _, g := range l.AllGroups() {
@@ -67,15 +62,15 @@ func newNeedCut(i *Inode, size uint64, gen ashlar.Generation, pending bool) *Nee
 	return n
 }
 
-// pendingNeed is the NeedCut of a cut that is logged already.
-func pendingNeed(i *Inode, r *cutRecord) *NeedCut {
+// pendingNeed describes a layer change that has begun.
+func pendingNeed(i *Inode, r *layerChange) *NeedLayerChange {
 	if len(r.Tops) > 0 {
 		return newFreeze(i, r.Gen, r.Tops)
 	}
-	return newNeedCut(i, r.Size, r.Gen, true)
+	return newTruncation(i, r.Size, r.Gen, true)
 }
 
-// Resize makes a file size bytes long, or fails with a NeedCut. It changes
+// Resize makes a file size bytes long, or fails with a NeedLayerChange. It changes
 // the record only; the caller writes it.
 func (o *Op) Resize(i *Inode, size uint64) error {
 	if err := o.hooks().CheckVersionKept(o, i); err != nil {
@@ -87,9 +82,9 @@ func (o *Op) Resize(i *Inode, size uint64) error {
 			return err
 		}
 	}
-	var done cutRecord
-	if i.Cutting {
-		if err := o.joinCut(i, size, &done); err != nil {
+	var done layerChange
+	if i.LayerChanging {
+		if err := o.joinTruncation(i, size, &done); err != nil {
 			return err
 		}
 	} else if size < i.Attr.Size || size == 0 && o.UsesLostGroup(i) {
@@ -105,8 +100,8 @@ func (o *Op) Resize(i *Inode, size uint64) error {
 	if err := o.SetSize(i, size); err != nil { // it grows, and nothing is written yet
 		return err
 	}
-	if i.Cutting {
-		o.endCut(i, &done)
+	if i.LayerChanging {
+		o.endTruncation(i, &done)
 	}
 	o.contentChanged(i)
 	o.Touch(i)
@@ -115,40 +110,40 @@ func (o *Op) Resize(i *Inode, size uint64) error {
 
 // getsFreshLayer reports whether a new size replaces the file's layer instead of changing it.
 func (o *Op) getsFreshLayer(i *Inode, size uint64) bool {
-	return size == 0 && !i.Cutting && !o.Env.Opens.OpenElsewhere(i.Attr.Inode, o.Session)
+	return size == 0 && !i.LayerChanging && !o.Env.Opens.OpenElsewhere(i.Attr.Inode, o.Session)
 }
 
-// joinCut loads a cut that is done and was for this size, or that prepares an image
-// for a larger size. Any other cut has to end first.
-func (o *Op) joinCut(i *Inode, size uint64, r *cutRecord) error {
-	if err := o.loadCut(i, r); err != nil {
+// joinTruncation loads a truncation that all groups have made, if it was for this size or prepares an image
+// for a larger size. Any other layer change has to end first.
+func (o *Op) joinTruncation(i *Inode, size uint64, r *layerChange) error {
+	if err := o.loadLayerChange(i, r); err != nil {
 		return err
 	}
-	done := o.Env.CutDone != nil && o.Env.CutDone(i.Object.Layer, r.Gen)
+	done := o.Env.LayerChangeDone != nil && o.Env.LayerChangeDone(i.Object.Layer, r.Gen)
 	if !done || len(r.Tops) > 0 || size != r.Size && (size < r.Size || !r.keepsSize(i)) {
 		return pendingNeed(i, r)
 	}
 	return nil
 }
 
-func (o *Op) loadCut(i *Inode, r *cutRecord) error {
-	ok, err := key.Load(o.Tx, key.Cut(i.Object.Layer), r)
+func (o *Op) loadLayerChange(i *Inode, r *layerChange) error {
+	ok, err := key.Load(o.Tx, key.LayerChange(i.Object.Layer), r)
 	if err == nil && !ok {
-		err = ashlar.E(o.Name, ashlar.Corrupt, key.String(key.Cut(i.Object.Layer)), nil)
+		err = ashlar.E(o.Name, ashlar.Corrupt, key.String(key.LayerChange(i.Object.Layer)), nil)
 	}
 	return err
 }
 
-func (o *Op) endCut(i *Inode, r *cutRecord) {
-	o.Tx.Delete(key.Cut(i.Object.Layer))
-	i.Object.Gen, i.Cutting = r.Gen, false
+func (o *Op) endTruncation(i *Inode, r *layerChange) {
+	o.Tx.Delete(key.LayerChange(i.Object.Layer))
+	i.Object.Gen, i.LayerChanging = r.Gen, false
 }
 
-// abandonCut ends the cut of a file that is going; what its groups may have put
-// over its layer goes, too. It returns false if a pending copy has taken the layer over.
-func (o *Op) abandonCut(i *Inode) bool {
-	var r cutRecord
-	if err := o.loadCut(i, &r); err != nil {
+// abandonLayerChange ends the layer change of a destroyed file, and deletes any top layers that its groups
+// have created. It returns false if a pending copy has taken the layer over.
+func (o *Op) abandonLayerChange(i *Inode) bool {
+	var r layerChange
+	if err := o.loadLayerChange(i, &r); err != nil {
 		o.Damage = err
 	}
 	if passed, err := o.passToPendingCopy(i, &r); passed || err != nil {
@@ -158,7 +153,7 @@ func (o *Op) abandonCut(i *Inode) bool {
 	for _, h := range r.Tops {
 		key.Store(o.Tx, key.Deletion(h), &Deletion{Groups: i.Object.Layout.AllGroups()})
 	}
-	o.Tx.Delete(key.Cut(i.Object.Layer))
+	o.Tx.Delete(key.LayerChange(i.Object.Layer))
 	return true
 }
 
@@ -171,7 +166,7 @@ func (o *Op) shrink(i *Inode, size uint64) error {
 	case len(i.Object.Layout.Segments) == 0:
 		return nil // holes only
 	case !o.getsFreshLayer(i, size):
-		return newNeedCut(i, size, i.Object.Gen+1, false)
+		return newTruncation(i, size, i.Object.Gen+1, false)
 	}
 	to, err := o.pools().destinationOf(i)
 	if err != nil {
@@ -187,9 +182,9 @@ func (o *Op) shrink(i *Inode, size uint64) error {
 	return nil
 }
 
-// BeginCut logs that a cut is under way. It fails if the file is not any more
-// what it was when n was made; the operation is then evaluated again.
-func BeginCut(tx key.Tx, n *NeedCut) error {
+// BeginLayerChange records that a layer change is in progress. It fails if the file has changed since n was
+// created. The leader then evaluates the operation again.
+func BeginLayerChange(tx key.Tx, n *NeedLayerChange) error {
 	o := &Op{Tx: tx, Name: "begin truncation or snapshot"}
 	i, err := o.File(n.Inode)
 	switch {
@@ -197,12 +192,12 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 		return err
 	case i.Object.Layer != n.Layer || i.Object.Gen+1 != n.Gen:
 		return o.Fail(ashlar.WrongGeneration, "")
-	case i.Cutting, !n.Freeze && n.Size < i.Attr.Size && o.Snapshots().SharesData(i): // a snapshot was taken since n was made
+	case i.LayerChanging, !n.Freeze && n.Size < i.Attr.Size && o.Snapshots().SharesData(i): // a snapshot was taken since n was made
 		return o.Fail(ashlar.Busy, "")
 	case !n.Freeze && i.Attr.Nlink == 0 && IsTrashed(tx, n.Inode):
 		return o.Fail(ashlar.Stale, "")
 	}
-	r := &cutRecord{Inode: n.Inode, Gen: n.Gen, Size: n.Size, KeepsVersion: n.KeepsVersion}
+	r := &layerChange{Inode: n.Inode, Gen: n.Gen, Size: n.Size, KeepsVersion: n.KeepsVersion}
 	if n.Freeze {
 		p := ashlar.PartitionOf(n.Inode)
 		id, err := key.NextN(o.Tx, p, key.CounterID, wire.HeadsMax)
@@ -214,31 +209,31 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 		}
 	}
 	n.Cuts = pendingNeed(i, r).Cuts // the file may have got more groups since n was made
-	i.Cutting = true
+	i.LayerChanging = true
 	o.Put(i)
 	if n.Op != nil {
 		stored := *n.Op
 		stored.If = nil // the leader has checked the precondition already
-		if b, err := wire.Encode(nil, &stored); err == nil && len(b) <= cutOpMax {
+		if b, err := wire.Encode(nil, &stored); err == nil && len(b) <= waitingOpMax {
 			r.Op = b
 		}
 	}
-	key.Store(tx, key.Cut(n.Layer), r)
+	key.Store(tx, key.LayerChange(n.Layer), r)
 	return nil
 }
 
-// CutIsPending reports whether a cut of a layer is logged and not finished.
-func CutIsPending(tx key.Tx, layer ashlar.LayerID) bool {
-	_, pending := tx.Get(key.Cut(layer))
+// LayerChangeIsPending reports whether a change of a layer has begun and not finished.
+func LayerChangeIsPending(tx key.Tx, layer ashlar.LayerID) bool {
+	_, pending := tx.Get(key.LayerChange(layer))
 	return pending
 }
 
-// FinishCut sets the size and generation of a cut that every group has
-// recorded. It does nothing if none of that layer is pending.
-func (e *Evaluator) FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error {
+// FinishLayerChange sets the size and the generation after all groups have made a layer change. It does
+// nothing if the layer has no pending change.
+func (e *Evaluator) FinishLayerChange(tx key.Tx, now int64, layer ashlar.LayerID) error {
 	o := &Op{Tx: tx, Env: &Env{Now: now}, Cred: &ashlar.Cred{}, Name: "finish truncation or snapshot", Buckets: e.Buckets}
-	var r cutRecord
-	if ok, err := key.Load(tx, key.Cut(layer), &r); !ok || err != nil {
+	var r layerChange
+	if ok, err := key.Load(tx, key.LayerChange(layer), &r); !ok || err != nil {
 		return err
 	}
 	i, err := o.File(r.Inode)
@@ -251,9 +246,9 @@ func (e *Evaluator) FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error 
 		}
 		return o.Finish()
 	}
-	o.endCut(i, &r)
+	o.endTruncation(i, &r)
 	if r.keepsSize(i) {
-		return o.endLimitCut(i)
+		return o.endLayoutChange(i)
 	}
 	if err := o.SetSize(i, min(i.Attr.Size, r.Size)); err != nil {
 		return err
@@ -264,15 +259,14 @@ func (e *Evaluator) FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error 
 	return o.Finish()
 }
 
-// Cuts returns every pending cut of a partition, in order of layer, for a new
-// leader to go on with.
-func Cuts(tx key.Tx, p ashlar.Partition) ([]*NeedCut, error) {
+// LayerChanges returns the pending layer changes of a partition, in order of layer.
+func LayerChanges(tx key.Tx, p ashlar.Partition) ([]*NeedLayerChange, error) {
 	o := &Op{Tx: tx, Name: "list pending truncations and snapshots"}
-	var records []cutRecord
+	var records []layerChange
 	var failed error
-	lo, hi := key.Range(p, key.KindCut)
+	lo, hi := key.Range(p, key.KindLayerChange)
 	tx.Scan(lo, hi, func(k, v []byte) bool {
-		var r cutRecord
+		var r layerChange
 		failed = key.Decode(v, &r)
 		records = append(records, r)
 		return failed == nil
@@ -280,7 +274,7 @@ func Cuts(tx key.Tx, p ashlar.Partition) ([]*NeedCut, error) {
 	if failed != nil {
 		return nil, failed
 	}
-	var out []*NeedCut
+	var out []*NeedLayerChange
 	for _, r := range records {
 		i, err := o.File(r.Inode)
 		if err != nil {
