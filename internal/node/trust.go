@@ -46,7 +46,7 @@ func (n *Node) renewCertificate(ctx context.Context) {
 	}
 }
 
-// followHosts has the keeper check the host names in the certificate whenever a document with the prefix
+// followHosts makes the renewer check the host names in the certificate whenever a configuration record with the prefix
 // changes.
 func (n *Node) followHosts(ctx context.Context, prefix string) {
 	for last := new(wire.DocumentsReply); ctx.Err() == nil; {
@@ -54,7 +54,7 @@ func (n *Node) followHosts(ctx context.Context, prefix string) {
 			n.keeper.Look()
 			continue
 		}
-		clock.Sleep(ctx, clock.Real, time.Second) // the keeper logs the failure
+		clock.Sleep(ctx, clock.Real, time.Second) // the renewer logs the failure
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/vault"
 )
 
-// The prefixes of a job's documents. Every node watches the first, so the others hold all that changes often.
+// The prefixes of a job's records. Every node watches the first, so the others hold all data that changes often.
 const (
 	jobDocuments     = "backup/"
 	stateDocuments   = "backup-state/"
@@ -128,7 +128,7 @@ type Job struct {
 	Created time.Time `json:"created"`
 	// ImageUUID identifies the image for which the job was added, since 0.12.0. [State.SourceID] supersedes it.
 	ImageUUID string `json:"image_uuid,omitempty"`
-	// Sealed is the encrypted S3 secret key. It is bound to the endpoint and the access key.
+	// EncryptedKey is the S3 secret key. Its encryption is bound to the endpoint and the access key.
 	Sealed   []byte   `json:"sealed,omitempty"`
 	Requests Requests `json:"requests"`
 	// Removing stops all work on the job, so that Remove can delete its snapshots.
@@ -136,7 +136,7 @@ type Job struct {
 
 	member        string // the key of a site job's member
 	edit          Edit   // the last that a user has asked for
-	version       uint64 // of the document
+	version       uint64 // of the record
 	policyVersion uint64 // of the policy record, or 0
 }
 

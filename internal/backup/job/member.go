@@ -17,7 +17,7 @@ import (
 // A site job backs up each volume and image as a member: a job that exists only in memory, and that has
 // its own state, history and repository. The members share the site job's settings and locks.
 
-// The prefixes of a member's documents. The rest of a name is JOB/KEY.
+// The prefixes of a member's records. The rest of a name is JOB/KEY.
 const (
 	memberStateDocuments   = "backup-member-state/"
 	memberHistoryDocuments = "backup-member-history/"
@@ -301,7 +301,7 @@ func (r *run) recordMemberTotals(ctx context.Context) error {
 	return r.update(ctx, func(s *State) { s.Members = t })
 }
 
-// deleteDocuments deletes the named documents in one commit. It ignores missing documents.
+// deleteDocuments deletes the named records in one commit. It ignores missing records.
 func deleteDocuments(ctx context.Context, docs ashlar.DocumentStore, names ...string) error {
 	var deletions []ashlar.Document
 	for _, name := range names {

@@ -21,7 +21,7 @@ const (
 
 	countMax   = 10000
 	excludeMax = 256
-	// excludeBytesMax keeps the policy record within the size of a document.
+	// excludeBytesMax keeps the policy within the size limit of a configuration record.
 	excludeBytesMax = 8 << 10
 )
 

@@ -79,7 +79,7 @@ type run struct {
 	finish func(*State)
 }
 
-// sessionDocuments writes documents only while one session lasts.
+// sessionDocuments writes configuration records only while one session lasts.
 type sessionDocuments struct {
 	*client.Client
 	session ashlar.SessionID
@@ -201,7 +201,7 @@ func (r *run) update(ctx context.Context, edit func(*State)) error {
 	})
 }
 
-// replace writes one of the job's documents. Unlike state.Change, it also replaces a corrupt document.
+// replace writes one of the job's records. Unlike state.Change, it also replaces a corrupt record.
 func (r *run) replace(ctx context.Context, name string, value func(old ashlar.Document) any) (err error) {
 	for range state.ChangeTries {
 		var d ashlar.Document

@@ -119,7 +119,7 @@ func memberFailure(failures []string, total int) error {
 	return fmt.Errorf("the backup of %d of %d volumes and images failed: %s", len(failures), total, strings.Join(failures[:min(len(failures), failuresShown)], "; "))
 }
 
-// removeMembers deletes the snapshots and the documents of a site job's members.
+// removeMembers deletes the snapshots and the records of a site job's members.
 func (j *Job) removeMembers(ctx context.Context, c *client.Client) error {
 	sources, err := siteSources(ctx, c)
 	if err != nil {

@@ -100,7 +100,7 @@ func List(ctx context.Context, docs ashlar.DocumentReader, now time.Time) ([]Sta
 	return all, nil
 }
 
-// byJob returns the documents with a prefix, by the name of their job.
+// byJob returns the records with a prefix, by the name of their job.
 func byJob(ctx context.Context, docs ashlar.DocumentReader, prefix string) (map[string]ashlar.Document, error) {
 	list, _, err := docs.Documents(ctx, prefix)
 	byName := map[string]ashlar.Document{}

@@ -21,8 +21,8 @@ import (
 // ranged read can fetch it. The last block is the index, and the others hold the data of records.
 const (
 	segmentMax = 64 << 20
-	// A block is closed when it has reached blockTarget bytes. A segment is closed when its data or
-	// its index has reached its target. The targets leave room for one more record.
+	// A block is closed when it has reached blockTarget bytes. A segment is closed when its data or its index has
+	// reached its target. The targets leave space for one more record.
 	blockTarget = 1 << 20
 	dataTarget  = 24 << 20
 	indexTarget = 2 << 20
@@ -31,7 +31,7 @@ const (
 	// blockFilesMax limits the files with data in one block, because damage to the block costs all of them.
 	// Fewer would multiply the requests of a restore.
 	blockFilesMax = 256
-	// sealsAtOnce is the number of blocks of a segment that are compressed and encrypted concurrently.
+	// encodersAtOnce is the number of blocks of a segment that are compressed and encrypted concurrently.
 	sealsAtOnce = 2
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// blockBuffers holds the buffers of the blocks that are being built, sealed or decrypted.
+// blockBuffers holds the buffers of the blocks that are being built, encoded or decrypted.
 var blockBuffers = bufpool.New(blockTarget+stream.DataMax, blockSlack)
 
 // blockSlack keeps a block that slightly exceeds blockTarget out of the next size class, which is twice as large.
@@ -24,7 +24,7 @@ const blockSlack = 64 << 10
 // blockBuffer returns an empty buffer of blockBuffers with at least the given capacity.
 func blockBuffer(size int) []byte { return blockBuffers.Get(max(size-blockSlack, 0))[:0] }
 
-// segmentBuilder collects records in memory. It seals (compresses and encrypts) its blocks in the background.
+// segmentBuilder collects records in memory. It encodes (compresses and encrypts) its blocks in the background.
 type segmentBuilder struct {
 	recipients []age.Recipient
 	data       []byte // of the open block
@@ -101,7 +101,7 @@ func (b *segmentBuilder) closeBlock() {
 	}()
 }
 
-// seal returns a buffer of blockBuffers.
+// encodeBlock compresses and encrypts a block. It returns a buffer of blockBuffers.
 func seal(plain []byte, recipients []age.Recipient) ([]byte, error) {
 	z, err := compressor()
 	if err != nil {
@@ -120,7 +120,7 @@ func seal(plain []byte, recipients []age.Recipient) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// wait returns when no block is being sealed.
+// wait returns when no block is being encoded.
 func (b *segmentBuilder) wait() {
 	for _, c := range b.sealing {
 		<-c

@@ -15,7 +15,7 @@ import (
 type KnownCopies struct {
 	docs    ashlar.DocumentStore
 	prefix  string
-	records map[string]uint64 // the versions of the documents, by digest
+	records map[string]uint64 // the versions of the records, by digest
 }
 
 // ReadKnownCopies returns the records of a volume.

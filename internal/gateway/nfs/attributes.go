@@ -10,7 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/ace"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 )
 
@@ -154,7 +154,7 @@ func (c *compound) putAttrs(want bitmap, n *node, a *ashlar.Attr) status {
 	switch {
 	case st != ok || want.and(ofSpace) == (bitmap{}) || n.export == nil:
 	case want.has(attrChange):
-		space, st = c.spaceBeside(n, a)
+		space, st = c.cachedSpace(n, a)
 	default:
 		space, st = c.space(n)
 	}
@@ -227,7 +227,7 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space, list ac
 		w.Uint64(c.s.fsid)
 		w.Uint64(uint64(n.export.volume))
 	case 10:
-		w.Uint32(uint32(host.Lease / time.Second))
+		w.Uint32(uint32(clientstate.Lease / time.Second))
 	case attrACL:
 		list.Write(w)
 	case 13:

@@ -21,11 +21,11 @@ type census struct {
 	share atomic.Int64 // of each client while the gateway is full; otherwise 0
 }
 
-// keeper is a host.Guest that tells how much it has.
-type keeper interface{ kept() int }
+// stateCounter is a clientstate.ProtocolState that reports how many items of state it holds.
+type stateCounter interface{ kept() int }
 
-// roomFor tells whether a client that has so much of something, and may have most, gets one more. Any lock may be held.
-func (s *Server) roomFor(has, most int) bool {
+// mayAdd reports whether a client that has some items of state, and may have most, may add one. Any lock may be held.
+func (s *Server) mayAdd(has, most int) bool {
 	if has < statesMin {
 		return true
 	}
@@ -40,9 +40,9 @@ func (s *Server) roomFor(has, most int) bool {
 }
 
 func (s *Server) count() {
-	n, tenants := 0, s.host.Tenants()
-	for _, t := range tenants {
-		if k, is := t.Guest.(keeper); is {
+	n, records := 0, s.records.Records()
+	for _, t := range records {
+		if k, is := t.State.(stateCounter); is {
 			n += k.kept()
 		}
 	}
@@ -50,15 +50,15 @@ func (s *Server) count() {
 		s.census.share.Store(0)
 		return
 	}
-	s.census.share.Store(int64(max(s.census.most/len(tenants), statesMin)))
-	s.host.LeaveLapsed()
+	s.census.share.Store(int64(max(s.census.most/len(records), statesMin)))
+	s.records.ReleaseExpired()
 	s.log.Warn("nfs: the gateway has reached its limit of open files; clients with many open files cannot open more", "limit", s.census.most, "next", "run `ashlar export clients` to see which clients hold them")
 }
 
-func (l *lives) HasState() bool { return l.kept() > 0 }
+func (cl *client4) HasState() bool { return cl.kept() > 0 }
 
-func (l *lives) kept() int {
-	x := l.now.Load()
+func (cl *client4) kept() int {
+	x := cl.now.Load()
 	if x == nil {
 		return 0
 	}

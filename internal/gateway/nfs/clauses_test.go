@@ -16,9 +16,9 @@ import (
 // RFC 8881, 18.35.3; RFC 7862, 14.1.
 func TestAClientAsksForFencingOnlyInMinorVersion2(t *testing.T) {
 	p := newSetting(t).dial(0)
-	p.ask(exchange("one", "life", 4)).want(42, ok)
+	p.ask(exchange("one", "boot", 4)).want(42, ok)
 	p.minor = 1
-	p.ask(exchange("one", "life", 4)).want(42, errInval)
+	p.ask(exchange("one", "boot", 4)).want(42, errInval)
 }
 
 // RFC 8881, 18.33 and 18.34.3.
@@ -124,7 +124,7 @@ func TestTheLogSaysThatAClientIsRefusedForItsPort(t *testing.T) {
 	said := make(lines, 1)
 	s := newSetting(t).another(func(s *setting) { s.server.refusals = socket.NewLog(slog.New(slog.NewTextHandler(said, nil))) })
 	s.export(strict)
-	s.dial(0).ask(exchange("one", "life", 0)).want(42, errAccess)
+	s.dial(0).ask(exchange("one", "boot", 0)).want(42, errAccess)
 	if len(said) == 0 || !strings.Contains(<-said, "--any-port") {
 		t.Error("it does not")
 	}

@@ -28,7 +28,7 @@ type memory struct {
 	fs *file.FS
 }
 
-// small is objects that are kept in memory, and so have no room far from their beginning.
+// small keeps objects in memory, so it has no space at high offsets.
 type small struct{ *filetest.Client }
 
 const smallMax = 4 << 20
@@ -163,13 +163,13 @@ func (s *setting) dial(uid uint32) *peer {
 func (s *setting) client(name string, uid uint32) *peer {
 	s.t.Helper()
 	p := s.dial(uid)
-	p.begin(name, "first life")
+	p.begin(name, "first boot")
 	return p
 }
 
-func (p *peer) begin(name, life string) {
+func (p *peer) begin(name, boot string) {
 	p.t.Helper()
-	r := p.ask(exchange(name, life, 0))
+	r := p.ask(exchange(name, boot, 0))
 	r.want(42, ok)
 	p.clientID = r.Uint64()
 	p.sessions = r.Uint32()
@@ -190,10 +190,10 @@ var (
 	root, getFH, saveFH, restoreFH = simple(24), simple(10), simple(32), simple(31)
 )
 
-func exchange(name, life string, flags uint32) op {
+func exchange(name, boot string, flags uint32) op {
 	return func(w *xdr.Writer) {
 		w.Uint32(42)
-		w.Fixed(append([]byte(life), make([]byte, 8)...)[:8])
+		w.Fixed(append([]byte(boot), make([]byte, 8)...)[:8])
 		w.Text(name)
 		w.Uint32(flags)
 		w.Uint32(0)

@@ -7,16 +7,16 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A client id is the tenant's number, then so many bits for its life.
-const lifeBits = 20
+// A client ID is the ID of the client record, followed by incarnationBits that identify the incarnation.
+const incarnationBits = 20
 
-// lives is a client at one of the addresses that are served. It implements host.Guest.
-type lives struct {
-	tenant *host.Tenant
+// client4 is an NFS 4 client at one served address, with its incarnations. It is a clientstate.ProtocolState.
+type client4 struct {
+	record *clientstate.Record
 	now    atomic.Pointer[caller] // nil before a CREATE_SESSION has confirmed one
 
 	mu        sync.Mutex // held while it is decided who it is; guards next, and the identity of each
@@ -24,94 +24,95 @@ type lives struct {
 	takeovers takeovers
 }
 
-// identity is who a client says it is, in one of its lives.
+// identity is the identity that one incarnation of a client claims.
 type identity struct {
 	id       uint64
-	verifier [verifierBytes]byte // tells its lives apart
+	verifier [verifierBytes]byte // distinguishes its incarnations
 	principal
 	protected bool   // by SP4_MACH_CRED
 	seq       uint32 // of the last CREATE_SESSION
 	created   []byte // its answer
 }
 
-// caller is a client in one of its lives.
+// caller is one incarnation of a client.
 type caller struct {
 	identity
-	tenant *host.Tenant
+	record *clientstate.Record
 
-	busy  sync.RWMutex // is shared during each operation, and taken to end the life
+	busy  sync.RWMutex // held shared during each operation, and exclusively to end the incarnation
 	ended context.Context
 	end   context.CancelFunc
 
 	mu sync.Mutex
-	// It is known to be before, or after, RECLAIM_COMPLETE. Of one from an earlier host neither is.
+	// Whether the client is known to be before or after RECLAIM_COMPLETE. Neither is known after a takeover from
+	// another gateway.
 	reclaiming, reclaimed bool
 
 	sessions [sessionsMax]*session
-	former   [sessionsMax]*session // of earlier hosts, as far as calls of them were sent again
+	former   [sessionsMax]*session // sessions of earlier owners whose calls were sent again
 	states   map[uint64]state
 	opens    map[opened]*open
 	lockers  map[opened]int  // through how many opens an owner of locks has a state of a file
-	closed   map[uint64]bool // opens of earlier hosts
+	closed   map[uint64]bool // opens of earlier owners
 	waiters  map[wire.Lock]*lockWaiter
 	recalls
 
 	calling chan struct{} // held during a callback
 }
 
-func newCaller(t *host.Tenant, who identity) *caller {
-	x := &caller{identity: who, tenant: t, states: map[uint64]state{}, opens: map[opened]*open{}, lockers: map[opened]int{}, closed: map[uint64]bool{}}
+func newCaller(rec *clientstate.Record, who identity) *caller {
+	x := &caller{identity: who, record: rec, states: map[uint64]state{}, opens: map[opened]*open{}, lockers: map[opened]int{}, closed: map[uint64]bool{}}
 	x.waiters, x.calling = map[wire.Lock]*lockWaiter{}, make(chan struct{}, 1)
 	x.recalls.init()
 	x.ended, x.end = context.WithCancel(context.Background())
 	return x
 }
 
-// tenantPrefix begins the names of tenants that speak NFS 4 by the call's transport.
-func (c *compound) tenantPrefix() string { return "4" + c.transport() + "/" }
+// recordPrefix begins the names of the records of NFS 4 clients that use the call's transport.
+func (c *compound) recordPrefix() string { return "4" + c.transport() + "/" }
 
-// whose returns the tenant that a client id stands for.
-func (c *compound) whose(clientID uint64) host.Who {
-	return host.Who{ID: ashlar.SessionID(max(clientID>>lifeBits, 1)), Name: c.tenantPrefix(), Load: loadLives}
+// whose identifies the client record of a client ID.
+func (c *compound) whose(clientID uint64) clientstate.Who {
+	return clientstate.Who{ID: ashlar.SessionID(max(clientID>>incarnationBits, 1)), Name: c.recordPrefix(), Load: loadClient4}
 }
 
 // with calls f for a client that an operation names, which need not be that of the call's session.
-func (c *compound) with(who host.Who, f func(*lives) status) status {
-	t, st := c.visit(who)
+func (c *compound) with(who clientstate.Who, f func(*client4) status) status {
+	rec, st := c.visit(who)
 	if st != ok {
 		return st
 	}
-	l := t.Guest.(*lives)
+	l := rec.State.(*client4)
 	l.mu.Lock()
 	st = f(l)
 	l.mu.Unlock()
 	if !c.answerable() {
-		t.Abandon()
+		rec.Abandon()
 	}
-	c.unsure = !t.Exit() || c.unsure
+	c.unsure = !rec.Exit() || c.unsure
 	return st
 }
 
-// confirmed returns the present life if it has an id, or nil.
-func (l *lives) confirmed(id uint64) *caller {
-	if x := l.now.Load(); x != nil && x.id == id {
+// confirmed returns the current incarnation if it has the ID, or nil.
+func (cl *client4) confirmed(id uint64) *caller {
+	if x := cl.now.Load(); x != nil && x.id == id {
 		return x
 	}
 	return nil
 }
 
-// bury ends the present life, and gives up what it had, or what is left of one. mu must be held.
-func (l *lives) bury(ctx context.Context) error {
-	if x := l.now.Swap(nil); x != nil {
+// bury ends the current incarnation and releases its state, or the remains of an earlier one. mu must be held.
+func (cl *client4) bury(ctx context.Context) error {
+	if x := cl.now.Swap(nil); x != nil {
 		x.end()
 		x.busy.Lock() // what it is writing comes before others get its locks
 		defer x.busy.Unlock()
 	}
-	return l.tenant.Clear(ctx)
+	return cl.record.Clear(ctx)
 }
 
-func (l *lives) Parting() (answers []host.Answer) {
-	x := l.now.Load()
+func (cl *client4) Parting() (answers []clientstate.Answer) {
+	x := cl.now.Load()
 	if x == nil {
 		return nil
 	}
@@ -145,8 +146,8 @@ func (x *exports) refuses(ctx context.Context, from netip.AddrPort, root place, 
 
 // closeUnexported closes what a client has open in exports that it may not use any more: it can not, as their handles
 // are refused.
-func (l *lives) closeUnexported(ctx context.Context, now *exports) error {
-	x := l.now.Load()
+func (cl *client4) closeUnexported(ctx context.Context, now *exports) error {
+	x := cl.now.Load()
 	if x == nil {
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -142,11 +142,11 @@ func (c *request) statusOf(err error) status {
 	}
 	kind := ashlar.KindOf(err)
 	st, known := statuses[kind]
-	if c.tenant != nil && (!known || kind == ashlar.NoSpace || kind == ashlar.Quota) {
-		c.tenant.Unwritten(c.cur.ino) // it may be the error of an earlier write, which is told once
+	if c.record != nil && (!known || kind == ashlar.NoSpace || kind == ashlar.Quota) {
+		c.record.Unwritten(c.cur.ino) // it may be the error of an earlier write, which is told once
 	}
 	switch {
-	case host.Unsure(err):
+	case clientstate.Unsure(err):
 		c.unsure = true
 		return errDelay
 	case errors.Is(err, names.ErrSessionLost), errors.Is(err, object.ErrUnsyncedLost), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), kind.Retryable():

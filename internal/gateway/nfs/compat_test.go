@@ -215,9 +215,9 @@ func TestAClientIsListedUnderTheAddressThatHasItsNameNow(t *testing.T) {
 
 func TestOnlyTheReturnOfAReplacedClientTellsItFromARebootBehindNAT(t *testing.T) {
 	s := newSetting(t)
-	for i, life := range []string{"first", "second", "third", "second"} {
-		s.dial(0).begin("localhost", life)
-		l := s.server.host.Tenants()[0].Guest.(*lives)
+	for i, boot := range []string{"first", "second", "third", "second"} {
+		s.dial(0).begin("localhost", boot)
+		l := s.server.records.Records()[0].State.(*client4)
 		l.mu.Lock()
 		if reported := !l.takeovers.reported.IsZero(); reported != (i == 3) {
 			t.Errorf("after mount %d: reported is %v", i+1, reported)

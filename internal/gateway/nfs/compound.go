@@ -36,8 +36,9 @@ type operation struct {
 	// changes says that the operation changes something: its answer is short, and sent however
 	// long the whole is.
 	changes bool
-	// untraced says that the masters note nothing by which the next gateway knows that it was done.
-	untraced bool
+	// unrecorded says that the masters store no progress from which the next gateway could see that the operation was
+	// done.
+	unrecorded bool
 }
 
 // The operations, by number. Those of minor version 0 that are no part of later ones are refused.
@@ -77,7 +78,7 @@ var operations = [...]operation{
 	35: {minor: 1}, // SETCLIENTID
 	36: {minor: 1}, // SETCLIENTID_CONFIRM
 	37: {do: func(c *compound) status { return c.verify(true) }, minor: 1},
-	38: {do: (*compound).write, minor: 1, changes: true, untraced: true},
+	38: {do: (*compound).write, minor: 1, changes: true, unrecorded: true},
 	39: {minor: 1}, // RELEASE_LOCKOWNER
 	40: {do: (*compound).backChannelCtl, minor: 1},
 	41: {do: (*compound).bindConn, minor: 1, alone: true},
@@ -98,10 +99,10 @@ var operations = [...]operation{
 	56: {minor: 1}, // WANT_DELEGATION
 	57: {do: (*compound).destroyClientID, minor: 1, alone: true, changes: true},
 	58: {do: (*compound).reclaimComplete, minor: 1, changes: true},
-	59: {do: (*compound).allocate, minor: 2, changes: true, untraced: true},
-	60: {do: (*compound).copy, minor: 2, changes: true, untraced: true},
+	59: {do: (*compound).allocate, minor: 2, changes: true, unrecorded: true},
+	60: {do: (*compound).copy, minor: 2, changes: true, unrecorded: true},
 	61: {minor: 2}, // COPY_NOTIFY
-	62: {do: (*compound).deallocate, minor: 2, changes: true, untraced: true},
+	62: {do: (*compound).deallocate, minor: 2, changes: true, unrecorded: true},
 	63: {minor: 2}, // IO_ADVISE
 	64: {minor: 2}, // LAYOUTERROR
 	65: {minor: 2}, // LAYOUTSTATS
@@ -222,7 +223,7 @@ func (c *compound) next(first bool, size int) status {
 	return st
 }
 
-// during carries out an operation within the life of the session's client.
+// during executes an operation while the incarnation of the session's client cannot end.
 func (c *compound) during(o *operation) status {
 	x := c.session.caller
 	x.busy.RLock()
@@ -230,7 +231,7 @@ func (c *compound) during(o *operation) status {
 	switch {
 	case x.ended.Err() != nil:
 		return errBadSession
-	case o.untraced && c.overtaken(): // it would come after what followed it
+	case o.unrecorded && c.overtaken(): // it would come after what followed it
 		return errRetryUncached
 	}
 	c.changed = c.changed || o.changes

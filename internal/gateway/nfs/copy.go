@@ -79,8 +79,8 @@ func (c *compound) copy() status {
 			return errInval
 		}
 		n := min(cmp.Or(t.n, left), copyMax)
-		verifier, done := c.tenant.Verifier(dst), uint64(0)
-		for done < n && (done == 0 || c.tenant.Staying().Err() == nil) { // the next host waits meanwhile
+		verifier, done := c.record.Verifier(dst), uint64(0)
+		for done < n && (done == 0 || c.record.Staying().Err() == nil) { // the next owner waits meanwhile
 			got, err := dst.CopyFrom(c.ctx, src, t.fromOff+done, t.off+done, n-done)
 			if err != nil && done == 0 {
 				return c.statusOf(err)

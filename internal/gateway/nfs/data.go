@@ -16,7 +16,7 @@ const (
 	unstable = 0
 	dataSync = 1
 	fileSync = 2
-	// aroundData is what a READ answers besides, in bytes.
+	// aroundData is the size of a READ reply without its data, in bytes.
 	aroundData = 12
 )
 
@@ -26,7 +26,7 @@ func (c *compound) read() status {
 		return errBadXDR
 	}
 	n = max(min(n, int(c.session.answerMax)-c.w.Len()-aroundData), 0)
-	if !c.call.Room(c.ctx, n) {
+	if !c.call.Reserve(c.ctx, n) {
 		return errDelay
 	}
 	h, done, st := c.file(id, false)
@@ -48,7 +48,7 @@ func (c *request) readData(h *file.Handle, off uint64, n int) (int, status) {
 	c.w.Bool(false)
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
-	defer context.AfterFunc(c.tenant.Staying(), cancel)() // the next host would wait for it
+	defer context.AfterFunc(c.record.Staying(), cancel)() // the next owner would wait for it
 	got := 0
 	err := c.w.Fill(n, func(p []byte) (_ int, err error) {
 		got, err = h.ReadAt(ctx, p, off)
@@ -105,17 +105,17 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 		return errFBig
 	}
 	data = data[:min(uint64(len(data)), ashlar.FileSizeMax-off)]
-	verifier, told := c.tenant.Verifier(h), h.Told() // before: if the session ends meanwhile, the client is to send it again
-	room, err := h.Room(c.ctx, off, uint64(len(data)))
+	verifier, told := c.record.Verifier(h), h.Told() // before: if the session ends meanwhile, the client is to send it again
+	writable, err := h.Room(c.ctx, off, uint64(len(data)))
 	if errors.Is(err, ashlar.Quota) { // nothing was written, so the verifier stays
 		return errDQuot
 	} else if err != nil {
 		return c.statusOf(err)
 	}
-	data = data[:room]
+	data = data[:writable]
 	c.does(meter.Write, len(data))
-	if room > 0 { // to write nothing changes nothing
-		if err := h.DropPrivileges(c.ctx, c.cur.cred, off, room); err != nil {
+	if writable > 0 { // to write nothing changes nothing
+		if err := h.DropPrivileges(c.ctx, c.cur.cred, off, writable); err != nil {
 			return c.statusOf(err)
 		}
 	}
@@ -166,7 +166,7 @@ func (c *request) commitData(h *file.Handle) status {
 		if err != nil {
 			return c.statusOf(err)
 		}
-		verifier := c.tenant.Verifier(h) // after: another call may have heard of a failure meanwhile
+		verifier := c.record.Verifier(h) // after: another call may have heard of a failure meanwhile
 		c.w.Fixed(verifier[:])
 		return ok
 	}

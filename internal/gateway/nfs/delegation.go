@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -57,7 +57,7 @@ type delegation struct {
 	recallState // guarded by caller.mu
 }
 
-// grantingCall identifies the OPEN that granted a delegation. It is zero if an earlier host did.
+// grantingCall identifies the OPEN that granted a delegation. It is zero if an earlier owner granted it.
 type grantingCall struct {
 	session *session
 	slot    *slot
@@ -102,18 +102,18 @@ func (x *caller) loadDelegation(n wire.Note) {
 // startDelegating sets the defaults, and starts to watch for recalls.
 func (s *Server) startDelegating() {
 	g := &s.delegating
-	g.clientMax, g.gatewayMax, g.lease, g.returnTime = clientDelegationsMax, gatewayDelegationsMax, host.Lease+leaseMargin, host.Lease/2
+	g.clientMax, g.gatewayMax, g.lease, g.returnTime = clientDelegationsMax, gatewayDelegationsMax, clientstate.Lease+leaseMargin, clientstate.Lease/2
 	g.counts = new(meter.Delegations)
 	ctx, cancel := context.WithCancel(context.Background())
 	var watch sync.WaitGroup
 	g.stop = func() { cancel(); watch.Wait() }
-	watch.Go(func() { s.host.WatchRecalls(ctx, s.recallByKey) })
+	watch.Go(func() { s.records.WatchRecalls(ctx, s.recallByKey) })
 }
 
 // eachCaller calls f, with caller.mu held, for every NFS 4 client.
 func (s *Server) eachCaller(f func(*caller)) {
-	for _, t := range s.host.Tenants() {
-		if x := callerOf(t); x != nil {
+	for _, rec := range s.records.Records() {
+		if x := callerOf(rec); x != nil {
 			x.mu.Lock()
 			f(x)
 			x.mu.Unlock()
@@ -121,9 +121,9 @@ func (s *Server) eachCaller(f func(*caller)) {
 	}
 }
 
-// callerOf returns the confirmed NFS 4 client of a tenant, or nil.
-func callerOf(t *host.Tenant) *caller {
-	if l, is := t.Guest.(*lives); is {
+// callerOf returns the confirmed NFS 4 client of a record, or nil.
+func callerOf(rec *clientstate.Record) *caller {
+	if l, is := rec.State.(*client4); is {
 		return l.now.Load()
 	}
 	return nil
@@ -135,8 +135,8 @@ func (s *Server) heldDelegations() (n int) {
 	return n
 }
 
-// roomForDelegation reports whether the gateway is below its limit. No caller.mu may be held.
-func (s *Server) roomForDelegation() bool {
+// belowDelegationLimit reports whether the gateway may grant another delegation. No caller.mu may be held.
+func (s *Server) belowDelegationLimit() bool {
 	g := &s.delegating
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -199,13 +199,13 @@ func (c *compound) delegate(o *opening, dir *node) (_ *delegation, why uint32, _
 	if o.claim == claimNull && dir.export != nil { // a client trusts the name, too
 		parent = dir.ino
 	}
-	granted, err := c.tenant.Delegate(c.ctx, d.note(true), parent, o.name)
+	granted, err := c.record.Delegate(c.ctx, d.note(true), parent, o.name)
 	if granted {
 		c.s.delegating.counts.Granted.Add(1)
 		return d, 0, ok
 	}
 	c.session.caller.removeDelegation(d)
-	if host.Unsure(err) {
+	if clientstate.Unsure(err) {
 		return nil, 0, c.statusOf(err)
 	}
 	return nil, whyContention, ok
@@ -217,12 +217,12 @@ func (c *compound) addDelegation() *delegation {
 	x := c.session.caller
 	allowed := func() bool {
 		return x.callbackSession() != nil && x.delegations[c.cur.ino] == nil && len(x.revoked) == 0 &&
-			len(x.delegations) < c.s.delegating.clientMax && c.s.roomFor(len(x.states), statesMax/2)
+			len(x.delegations) < c.s.delegating.clientMax && c.s.mayAdd(len(x.states), statesMax/2)
 	}
 	x.mu.Lock()
 	may := allowed()
 	x.mu.Unlock()
-	if !may || !c.s.roomForDelegation() {
+	if !may || !c.s.belowDelegationLimit() {
 		return nil
 	}
 	x.mu.Lock()
@@ -231,7 +231,7 @@ func (c *compound) addDelegation() *delegation {
 		return nil
 	}
 	d := &delegation{
-		number: x.tenant.Number() << accessBits, ino: c.cur.ino, handle: c.s.handle(&c.cur),
+		number: x.record.Number() << accessBits, ino: c.cur.ino, handle: c.s.handle(&c.cur),
 		below: c.cur.export.origin(), from: c.call.Conn.Remote, grant: grantingCall{c.session, c.slot, c.slot.seq},
 	}
 	d.mu.Lock()
@@ -268,7 +268,7 @@ func (x *caller) removeDelegation(d *delegation) {
 func (x *caller) endDelegation(ctx context.Context, d *delegation) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := x.tenant.Put(ctx, wire.Note{Key: d.number}); err != nil {
+	if err := x.record.Put(ctx, wire.Note{Key: d.number}); err != nil {
 		return err
 	}
 	x.removeDelegation(d)
@@ -326,5 +326,5 @@ func (c *compound) clearForOpen(o *opening) status {
 	if wire.Share(o.access)&wire.ShareWrite == 0 || c.cur.export.fs.Holds(c.cur.ino) == wire.LeaseExclusive {
 		return ok // an exclusive lease proves that there are none
 	}
-	return c.statusOf(c.tenant.RecallDelegations(c.ctx, c.cur.ino))
+	return c.statusOf(c.record.RecallDelegations(c.ctx, c.cur.ino))
 }

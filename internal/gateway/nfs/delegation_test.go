@@ -203,9 +203,9 @@ func TestTheNextGatewayEndsADelegationThatTheClientNeverReceived(t *testing.T) {
 			h := c.create("f")
 			var x *caller
 			s.server.eachCaller(func(only *caller) { x = only })
-			first := &delegation{number: x.tenant.Number() << accessBits, ino: s.here.c.Inode("f"), handle: []byte(h), from: netip.MustParseAddrPort("127.0.0.1:1")}
+			first := &delegation{number: x.record.Number() << accessBits, ino: s.here.c.Inode("f"), handle: []byte(h), from: netip.MustParseAddrPort("127.0.0.1:1")}
 			first.below = place{s.mount.Volume().ID, s.mount.Root()}
-			granted, err := x.tenant.Delegate(t.Context(), first.note(true), 0, "")
+			granted, err := x.record.Delegate(t.Context(), first.note(true), 0, "")
 			if c.read(h); !granted || c.CacheCounts().Granted != 1 {
 				t.Fatalf("the file does not have two delegations: %v", err)
 			}
@@ -229,7 +229,7 @@ func TestANewConnectionRestoresTheBackChannel(t *testing.T) {
 	c := s.calledClient("reader")
 	h := c.delegated()
 	_ = (*c.conn.Load()).Close()
-	s.eventually("the gateway notices", func() bool { return !callerOf(s.server.host.Tenants()[0]).reachable() })
+	s.eventually("the gateway notices", func() bool { return !callerOf(s.server.records.Records()[0]).reachable() })
 	c.reconnect(s)
 	c.check(s.overwrite())
 	if got := c.read(h); got != "new" || c.CacheCounts().Revoked > 0 {

@@ -10,7 +10,7 @@
 //	flavors     how calls have to be protected there: by kerberos, by tls; protect is that for a client's state
 //	handle      file handles, the same from every gateway
 //	compound    carries out the operations of a call, one after the other
-//	tenant      a call is that of a tenant (package host), and makes each change once
+//	tenant      a call is that of a tenant (package clientstate), and makes each change once
 //	clients     who there is, and in which life
 //	session     each call once: slots keep answers
 //	state       the state ids that stand for open files (share) and locks (lock)
@@ -24,10 +24,9 @@
 //
 // # What an answer promises
 //
-// A change of a name or of attributes is durable when it is answered (I-1): this process changes
-// none before the masters know. Data is when a COMMIT, or a WRITE that asks for it, is answered;
-// before that it is buffered here, and the verifier tells clients to send it again if this process,
-// or its session with the masters, has been lost since.
+// A change of metadata is durable when it is acknowledged (I-1), because this process sends every such change to the
+// masters first. Data is durable when a COMMIT or a stable WRITE is acknowledged. Until then it is buffered here. If
+// this process ends or its session with the masters expires, the write verifier tells clients to send the data again.
 //
 // What clients have, opens and locks, is in the masters' log and outlives this process. Sessions do
 // not, but for their last changes. Nothing is ever reclaimed, and so there is no grace period.

@@ -51,7 +51,7 @@ type place struct {
 	ino    ashlar.Inode
 }
 
-// exports is what is served as of one moment. It does not change.
+// exports is an immutable set of served exports.
 type exports struct {
 	revision uint64
 	top      *above
@@ -230,7 +230,7 @@ func (c *request) logRefusal(path string, st status) {
 		reason = "the path is not a directory"
 	case st != errAccess:
 		reason = fmt.Sprintf("the lookup of the path failed with NFS status %d", st)
-	case c.stranger():
+	case c.hasNoExports():
 		reason = "no export allows this client's address and kind of connection"
 	default:
 		reason = "the export rules or directory permissions do not allow this client to use the path"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
@@ -45,7 +45,7 @@ func TestALostWriteChangesOnlyTheVerifierOfItsFile(t *testing.T) {
 	}
 
 	s.eventually("all files have one verifier again", func() bool {
-		s.server.host.Tick()
+		s.server.records.Tick()
 		return p.commit(full) == p.commit(good)
 	})
 	if p.commit(full) == lost {
@@ -116,7 +116,7 @@ func TestOneMachineCannotTakeAllPlacesForWaitingLocks(t *testing.T) {
 	id, f := holder.open(holder.at(), "f", "o")
 	lock := holder.on(f, lockOp(id, "process", writeLock, 0, 2), ok).stateID()
 	wait := func(machine string, owner, at uint64, granted chan<- bool) {
-		x, err := s.server.host.Enter(t.Context(), host.Who{Name: machine, Label: machine, Epoch: s.server.Epoch(), Load: loadVisitor})
+		x, err := s.server.records.Enter(t.Context(), clientstate.Who{Name: machine, Label: machine, Epoch: s.server.Epoch(), Load: loadVisitor})
 		if err != nil {
 			t.Error(err)
 			return

@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 )
 
@@ -47,17 +47,17 @@ func (c *compound) exchangeID() status {
 		return errEncrAlgUnsupp
 	case protect > protectSSV, protect == protectMachine && !c.signed():
 		return errInval
-	case c.stranger():
+	case c.hasNoExports():
 		c.logRefusal("", errAccess)
 		return errAccess
 	}
 	if passImplementation(c.r); c.r.Err() != nil {
 		return errBadXDR
 	}
-	who := host.Who{Name: c.tenantPrefix() + name, Label: c.label(), Load: loadLives}
-	return c.with(who, func(l *lives) status {
+	who := clientstate.Who{Name: c.recordPrefix() + name, Label: c.label(), Load: loadClient4}
+	return c.with(who, func(l *client4) status {
 		// An expired lease does not protect a name from another principal or a later boot (RFC 8881, 18.35.4).
-		if was := l.now.Load(); was != nil && (was.principal != c.principal() || was.verifier != verifier) && l.tenant.Revived() {
+		if was := l.now.Load(); was != nil && (was.principal != c.principal() || was.verifier != verifier) && l.record.Revived() {
 			if err := l.bury(c.ctx); err != nil {
 				return c.statusOf(err)
 			}
@@ -113,9 +113,10 @@ func passImplementation(r *xdr.Reader) {
 	}
 }
 
-// exchange returns the life that a client says it has. What an earlier one had goes when that is confirmed.
-func (l *lives) exchange(who identity, update bool) (*caller, status) {
-	x := l.now.Load()
+// exchange returns the incarnation that a client claims. The state of an earlier incarnation is released when the new
+// one is confirmed.
+func (cl *client4) exchange(who identity, update bool) (*caller, status) {
+	x := cl.now.Load()
 	switch {
 	case x != nil && x.verifier == who.verifier && x.principal == who.principal:
 		return x, ok
@@ -128,22 +129,22 @@ func (l *lives) exchange(who identity, update bool) (*caller, status) {
 	case x != nil && x.principal != who.principal && x.hasState():
 		return nil, errClidInUse
 	}
-	for who.id == 0 || l.life(who.id) != nil {
-		var life [8]byte
-		rand.Read(life[:]) // never fails
-		who.id = uint64(l.tenant.ID())<<lifeBits | binary.BigEndian.Uint64(life[:])>>(64-lifeBits)
+	for who.id == 0 || cl.incarnation(who.id) != nil {
+		var random [8]byte
+		rand.Read(random[:]) // never fails
+		who.id = uint64(cl.record.ID())<<incarnationBits | binary.BigEndian.Uint64(random[:])>>(64-incarnationBits)
 	}
-	l.next = newCaller(l.tenant, who)
-	l.next.reclaiming = true
-	return l.next, ok
+	cl.next = newCaller(cl.record, who)
+	cl.next.reclaiming = true
+	return cl.next, ok
 }
 
-// life returns the one that has an id, confirmed or not; nil if none has.
-func (l *lives) life(id uint64) *caller {
-	if l.next != nil && l.next.id == id {
-		return l.next
+// incarnation returns the confirmed or unconfirmed incarnation with an ID, or nil.
+func (cl *client4) incarnation(id uint64) *caller {
+	if cl.next != nil && cl.next.id == id {
+		return cl.next
 	}
-	return l.confirmed(id)
+	return cl.confirmed(id)
 }
 
 // channel is what the calls of a session may be, in one direction.
@@ -187,8 +188,8 @@ func (c *compound) createSession() status {
 		return errInval
 	}
 	fore = channel{0, min(fore.request, widest.request), min(fore.answer, widest.answer), min(fore.cached, widest.cached), min(fore.operations, widest.operations), min(fore.slots, widest.slots)}
-	return c.with(c.whose(id), func(l *lives) status {
-		x := l.life(id)
+	return c.with(c.whose(id), func(l *client4) status {
+		x := l.incarnation(id)
 		switch {
 		case x == nil:
 			return errStaleClientID
@@ -202,8 +203,8 @@ func (c *compound) createSession() status {
 		case x == l.next && x.principal != c.principal():
 			return errClidInUse
 		}
-		sid, room := x.nextSession(seq)
-		if !room {
+		sid, free := x.nextSession(seq)
+		if !free {
 			return errNoSpc
 		}
 		if st := c.noteMachine(l, x); st != ok {
@@ -225,34 +226,35 @@ func (c *compound) createSession() status {
 	})
 }
 
-// nextSession returns the id of one more. Places are had in turn, so that what is noted of the last one's calls stays.
-func (x *caller) nextSession(seq uint32) (id sessionID, room bool) {
+// nextSession returns the ID of a new session. It uses the places in rotation, so that the recorded progress of the
+// previous session's calls is not overwritten.
+func (x *caller) nextSession(seq uint32) (id sessionID, free bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for i := range uint32(sessionsMax) {
 		if at := (seq + i) % sessionsMax; x.sessions[at] == nil {
-			return sessionID{x.id, x.tenant.Number()*sessionsMax + uint64(at)}, true
+			return sessionID{x.id, x.record.Number()*sessionsMax + uint64(at)}, true
 		}
 	}
 	return id, false
 }
 
-// confirm adds a session, whose life is the present one from then on.
-func (l *lives) confirm(ctx context.Context, s *session, answer []byte) error {
+// confirm adds a session, and makes its incarnation the current one.
+func (cl *client4) confirm(ctx context.Context, s *session, answer []byte) error {
 	x := s.caller
-	if x == l.next {
-		if err := l.bury(ctx); err != nil {
+	if x == cl.next {
+		if err := cl.bury(ctx); err != nil {
 			return err
 		}
 	}
 	who := x.identity
 	who.seq, who.created = x.seq+1, answer
-	if err := l.tenant.Put(ctx, who.note()); err != nil {
+	if err := cl.record.Put(ctx, who.note()); err != nil {
 		return err
 	}
-	if x.seq, x.created = who.seq, answer; x == l.next {
-		l.next = nil
-		l.now.Store(x)
+	if x.seq, x.created = who.seq, answer; x == cl.next {
+		cl.next = nil
+		cl.now.Store(x)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -265,7 +267,7 @@ func (c *compound) withSession(id sessionID, f func(*caller) status) status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	return noSession(c.with(c.whose(id.client), func(l *lives) status {
+	return noSession(c.with(c.whose(id.client), func(l *client4) status {
 		x := l.confirmed(id.client)
 		if x == nil {
 			return errBadSession
@@ -287,7 +289,7 @@ func (c *compound) destroySession() status {
 	return c.withSession(id, func(x *caller) status {
 		if x.session(id) != nil {
 			x.sessions[id.place()] = nil
-		} else if !x.tenant.Inherited(id.number / sessionsMax) {
+		} else if !x.record.Inherited(id.number / sessionsMax) {
 			return errBadSession
 		}
 		return ok
@@ -299,8 +301,8 @@ func (c *compound) destroyClientID() status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	return c.with(c.whose(id), func(l *lives) status {
-		x := l.life(id)
+	return c.with(c.whose(id), func(l *client4) status {
+		x := l.incarnation(id)
 		switch {
 		case x == nil:
 			return errStaleClientID

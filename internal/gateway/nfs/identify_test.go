@@ -20,7 +20,7 @@ func numbers(all ...uint32) op {
 func (s *setting) introduced(name string, uid uint32) *peer {
 	s.t.Helper()
 	p := s.dial(uid)
-	p.clientID = p.ask(exchange(name, "life", 0)).want(42, ok).Uint64()
+	p.clientID = p.ask(exchange(name, "boot", 0)).want(42, ok).Uint64()
 	return p
 }
 
@@ -69,7 +69,7 @@ func TestANameWithoutStatePassesToAnotherUser(t *testing.T) {
 	s := newSetting(t)
 	first := s.client("one", 0)
 	first.uid = 5
-	first.do(exchange("one", "life", 0)).want(42, errClidInUse) // not by its own session
+	first.do(exchange("one", "boot", 0)).want(42, errClidInUse) // not by its own session
 	second := s.introduced("one", 5)
 	first.ask(first.sequence(1, 1, false)).want(opSequence, errBadSession)
 	first.agree(0, widest, widest, errStaleClientID)

@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 )
 
-// kerberos is what the cluster says of it, as of one moment. It does not change.
+// kerberos is an immutable copy of the cluster's Kerberos settings.
 type kerberos struct {
 	file       []byte
 	keytab     *krb5.Keytab            // nil without a file

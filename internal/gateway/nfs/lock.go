@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -17,7 +17,7 @@ const (
 // locking stands for the locks that one owner has of a file.
 type locking struct {
 	number uint64
-	owner  uint64 // by host.Owner
+	owner  uint64 // by clientstate.Owner
 	name   string // of the owner, for CB_NOTIFY_LOCK; empty in a state that was stored before 0.8.0
 	open   *open
 	seq    uint32 // 0 until one was granted; guarded by caller.mu
@@ -51,7 +51,7 @@ func (x *caller) dropLocking(l *locking) {
 		if x.lockers[l.key()]--; x.lockers[l.key()] == 0 {
 			delete(x.lockers, l.key())
 		}
-		x.tenant.Drop(l.number)
+		x.record.Drop(l.number)
 	}
 }
 
@@ -70,11 +70,11 @@ func (x *caller) unlockAll(ctx context.Context, l *locking) error {
 	l.end()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	held, err := x.tenant.Holds(ctx, l.open.key.ino, l.owner) // first: who has locked by then is counted
+	held, err := x.record.Holds(ctx, l.open.key.ino, l.owner) // first: who has locked by then is counted
 	if err != nil || x.dropUnlessLast(l, held) {
 		return err
 	}
-	if _, err := x.tenant.SetLock(ctx, span{0, wire.LockEnd}.lock(l.open.key.ino, l.owner, wire.Unlocked), wire.Note{}); err != nil {
+	if _, err := x.record.SetLock(ctx, span{0, wire.LockEnd}.lock(l.open.key.ino, l.owner, wire.Unlocked), wire.Note{}); err != nil {
 		return err
 	}
 	x.dropUnlessLast(l, false)
@@ -134,7 +134,7 @@ func (c *compound) lock() status {
 		c.r.Uint32()
 		c.r.Uint64()
 		name = c.r.Opaque(opaqueMax)
-		owner = host.Owner(name)
+		owner = clientstate.Owner(name)
 	} else {
 		id = readStateID(c.r)
 		c.r.Uint32()
@@ -171,13 +171,13 @@ func (c *compound) setLock(l *locking, want wire.Lock, wait bool) status {
 	}
 	var note wire.Note
 	if first {
-		if err := x.tenant.Log(c.ctx, l.open.number); err != nil {
+		if err := x.record.Log(c.ctx, l.open.number); err != nil {
 			return c.statusOf(err)
 		}
 		note = l.note()
 	}
 	patience := x.stopWaiting(want)
-	granted, err := x.tenant.SetLock(c.ctx, want, note)
+	granted, err := x.record.SetLock(c.ctx, want, note)
 	if err == nil && !granted && wait {
 		granted, err = c.await(l, want, patience)
 	}
@@ -212,10 +212,10 @@ func (c *compound) lockingOf(id stateID, owner uint64, name string) (*locking, s
 		case l != nil:
 		case o.locks[owner] != nil:
 			l = o.locks[owner]
-		case !c.s.roomFor(len(x.states), statesMax):
+		case !c.s.mayAdd(len(x.states), statesMax):
 			st = errDelay
 		default:
-			l = x.addLocking(o, owner, name, x.tenant.Number()<<accessBits)
+			l = x.addLocking(o, owner, name, x.record.Number()<<accessBits)
 		}
 		x.mu.Unlock()
 		if st != ok {
@@ -231,7 +231,7 @@ func (c *compound) lockingOf(id stateID, owner uint64, name string) (*locking, s
 
 // denied tells what is in the way of a lock, if anything is.
 func (c *compound) denied(want wire.Lock) status {
-	r, err := c.tenant.TestLock(c.ctx, want)
+	r, err := c.record.TestLock(c.ctx, want)
 	if err != nil || !r.Found {
 		return c.statusOf(err)
 	}
@@ -259,7 +259,7 @@ func (c *compound) testLock() status {
 	kind := c.r.Uint32()
 	off, n := c.r.Uint64(), c.r.Uint64()
 	c.r.Uint64()
-	owner := host.Owner(c.r.Opaque(opaqueMax))
+	owner := clientstate.Owner(c.r.Opaque(opaqueMax))
 	if c.r.Err() != nil || kind < readLock || kind > writeLockWait {
 		return errBadXDR
 	}

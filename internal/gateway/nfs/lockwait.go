@@ -18,8 +18,8 @@ const (
 	// firstLockWait is the wait within a call for a client with a back channel. It doubles each time
 	// that another waiter takes the lock first, so that queued waiters cannot starve the client.
 	firstLockWait = 250 * time.Millisecond
-	// waiterLife is how long a denied request is remembered. Linux repeats it every 30 s.
-	waiterLife = 45 * time.Second
+	// waiterTimeout is how long a denied request is remembered. Linux repeats it every 30 s.
+	waiterTimeout = 45 * time.Second
 	// lockPoll is how soon a client is told to ask again if the masters cannot watch its lock.
 	lockPoll = 500 * time.Millisecond
 	// notifiedMax is how many denied requests of a client are remembered.
@@ -44,7 +44,7 @@ func (c *compound) await(l *locking, want wire.Lock, wait time.Duration) (grante
 		defer over()
 		patience, cancel := context.WithTimeout(l.ended, wait)
 		defer cancel()
-		granted, err = c.tenant.WaitLock(c.ctx, patience, want)
+		granted, err = c.record.WaitLock(c.ctx, patience, want)
 	}
 	if notify && !granted && err == nil {
 		x.startWaiting(l, want, c.s.handle(&c.cur), wait)
@@ -82,7 +82,7 @@ func (x *caller) startWaiting(l *locking, want wire.Lock, handle []byte, wait ti
 	if len(x.waiters) >= notifiedMax || x.waiters[want] != nil || l.open.closed {
 		return
 	}
-	ctx, cancel := context.WithTimeout(x.ended, waiterLife)
+	ctx, cancel := context.WithTimeout(x.ended, waiterTimeout)
 	w := &lockWaiter{open: l.open, wait: wait, cancel: cancel}
 	x.waiters[want] = w
 	context.AfterFunc(ctx, func() {
@@ -93,11 +93,11 @@ func (x *caller) startWaiting(l *locking, want wire.Lock, handle []byte, wait ti
 		}
 	})
 	go func() {
-		if x.tenant.WatchLock(ctx, want) {
+		if x.record.WatchLock(ctx, want) {
 			x.mu.Lock()
 			w.wait = min(2*wait, lockWait)
 			x.mu.Unlock()
-		} else if clock.Sleep(x.tenant.Staying(), clock.Real, lockPoll); ctx.Err() != nil {
+		} else if clock.Sleep(x.record.Staying(), clock.Real, lockPoll); ctx.Err() != nil {
 			return
 		}
 		x.notifyLock(ctx, handle, l.name) // if the client is moving, it then asks its next gateway
@@ -112,7 +112,7 @@ func (x *caller) notifyLock(ctx context.Context, handle []byte, owner string) {
 			w.Uint64(x.id)
 			w.Text(owner)
 		})
-		if err == nil && st != errDelay || !clock.Sleep(x.tenant.Staying(), clock.Real, callbackPause) {
+		if err == nil && st != errDelay || !clock.Sleep(x.record.Staying(), clock.Real, callbackPause) {
 			return
 		}
 	}

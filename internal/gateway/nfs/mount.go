@@ -121,13 +121,13 @@ func (c *request) shown() []*export {
 	return slices.DeleteFunc(all, func(x *export) bool { return !c.fromHere() && x.Rule(c.call.Conn.Remote.Addr()) == nil })
 }
 
-// another begins one more entry of a list, if there is room.
+// another begins one more entry of a list, if it fits.
 func (c *request) another() bool {
-	room := !c.call.Conn.Datagram() || c.w.Len() < listDatagramMax
-	if room {
+	fits := !c.call.Conn.Datagram() || c.w.Len() < listDatagramMax
+	if fits {
 		c.w.Bool(true)
 	}
-	return room
+	return fits
 }
 
 func (c *request) listExports() {

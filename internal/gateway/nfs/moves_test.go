@@ -15,7 +15,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
@@ -38,7 +38,7 @@ func (s *setting) another(prepare ...func(*setting)) *setting {
 	return other
 }
 
-// eachMove runs a test for every way in which a client comes to another host. move returns that.
+// eachMove runs a test for every way in which a client moves to another gateway. move returns that gateway.
 func eachMove(t *testing.T, test func(t *testing.T, s *setting, move func() *setting)) {
 	for name, move := range map[string]func(*setting) *setting{
 		"handed over": func(s *setting) *setting { return s.another() },
@@ -46,7 +46,7 @@ func eachMove(t *testing.T, test func(t *testing.T, s *setting, move func() *set
 		"lost":        func(s *setting) *setting { s.here.Lose(); return s.another() },
 		"lost and back": func(s *setting) *setting {
 			s.here.Lose()
-			s.eventually("the loss is noticed", func() bool { return len(s.server.host.Tenants()) == 0 })
+			s.eventually("the loss is noticed", func() bool { return len(s.server.records.Records()) == 0 })
 			return s
 		},
 	} {
@@ -70,13 +70,13 @@ func (s *setting) eventually(what string, f func() bool) {
 
 // expire lets a lease pass.
 func (s *setting) expire() {
-	for range host.Ticks + 1 {
-		s.server.host.Tick()
+	for range clientstate.Ticks + 1 {
+		s.server.records.Tick()
 	}
 	s.eventually("silent clients go or lapse", func() bool {
-		lapses := s.lapses()
-		return !slices.ContainsFunc(s.server.host.Tenants(), func(t *host.Tenant) bool {
-			return !slices.ContainsFunc(lapses, func(l wire.Lapse) bool { return l.ID == t.ID() })
+		expiredLeases := s.expiredLeases()
+		return !slices.ContainsFunc(s.server.records.Records(), func(t *clientstate.Record) bool {
+			return !slices.ContainsFunc(expiredLeases, func(l wire.Lapse) bool { return l.ID == t.ID() })
 		})
 	})
 }
@@ -225,7 +225,7 @@ func TestAWriteIsNotRepeatedAfterAHandOver(t *testing.T) {
 	}
 }
 
-// Data leaves no trace. What is made again is so under the client's lock, and once.
+// A write records no progress. It is repeated under the client's lock, and only once.
 func TestAWriteIsRepeatedAfterADeathOnlyUntilItIsAnswered(t *testing.T) {
 	s := newSetting(t)
 	p := s.client("one", 0)
@@ -360,7 +360,7 @@ func TestAClientIsNotTakenBackByWhatItSentBefore(t *testing.T) {
 	p.follow(s.another())
 	old.send(old.sequence(1, 1, true))
 	old.wantHangUp()
-	old.c = s.another(func(s *setting) { s.server.host.Local = func(netip.Addr) bool { return false } }).dial(0).c
+	old.c = s.another(func(s *setting) { s.server.records.Local = func(netip.Addr) bool { return false } }).dial(0).c
 	old.send(old.sequence(1, 1, true))
 	old.wantHangUp()
 	p.do(root).want(24, ok)
@@ -401,7 +401,7 @@ func TestAClientThatWasStartedAnewHasNothingAtTheNextGateway(t *testing.T) {
 			p.on(f, lockOp(id, string(rune(n)), writeLock, n, 1), ok)
 		}
 		q := move().dial(0)
-		q.begin("one", "second life")
+		q.begin("one", "second boot")
 		s.wantUnlocked("f")
 		q.on(f, readOp(id, 0, 1), errBadStateID)
 		q.on(f, shareOp("other", 3, 3), ok)

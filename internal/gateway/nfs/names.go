@@ -79,7 +79,7 @@ func (c *compound) readDir() status {
 	cookie := c.r.Uint64()
 	c.r.Fixed(verifierBytes)
 	c.r.Uint32() // a hint for names alone
-	most := min(int(min(c.r.Uint32(), ioMax)), c.session.room(c.slot)-(c.w.Len()-c.start))
+	most := min(int(min(c.r.Uint32(), ioMax)), c.session.replyMax(c.slot)-(c.w.Len()-c.start))
 	want, _ := readBitmap(c.r)
 	if c.r.Err() != nil {
 		return errBadXDR
@@ -88,7 +88,7 @@ func (c *compound) readDir() status {
 	if st != ok {
 		return st
 	}
-	if !c.call.Room(c.ctx, most) {
+	if !c.call.Reserve(c.ctx, most) {
 		return errDelay
 	}
 	if cookie > 0 && cookie < firstCookie {
@@ -101,7 +101,7 @@ func (c *compound) readDir() status {
 	start := c.w.Len()
 	c.w.Fixed(make([]byte, verifierBytes))
 	any, full := false, false
-	// add writes an entry if there is room for it, with the two numbers that end the list.
+	// add writes an entry if it fits together with the two numbers that end the list.
 	add := func(cookie uint64, name string, n *node, a *ashlar.Attr) status {
 		at := c.w.Len()
 		c.w.Bool(true)

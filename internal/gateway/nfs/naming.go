@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -135,7 +135,7 @@ func (c *request) findMounted(o *creation) (is bool, st status) {
 	return true, ok
 }
 
-// makeFile makes a regular file, of which the tenant keeps the handle: it is about to be written.
+// makeFile creates a regular file. The client record keeps its handle, because the file is about to be written.
 func (c *request) makeFile(o *creation) (ashlar.Attr, status) {
 	if st := c.changeable(); st != ok {
 		return ashlar.Attr{}, st
@@ -144,11 +144,11 @@ func (c *request) makeFile(o *creation) (ashlar.Attr, status) {
 	if o.exclusive() {
 		m.SetTimes(o.verifier.times(c.cur.export.fs.Now()))
 	}
-	h, _, err := c.cur.export.fs.Create(c.ctx, c.cur.cred, m, host.WriteFlags)
+	h, _, err := c.cur.export.fs.Create(c.ctx, c.cur.cred, m, clientstate.WriteFlags)
 	if err != nil {
 		return ashlar.Attr{}, c.statusOf(err)
 	}
-	defer c.tenant.Made(c.ctx, h)
+	defer c.record.Made(c.ctx, h)
 	return h.Attr(), ok
 }
 
@@ -163,8 +163,8 @@ func (c *request) removeName(name string, dir bool) status {
 	})
 }
 
-// beside is nameable for a change that is about another file, too.
-func (c *request) beside(other *node) status {
+// nameableWith is like nameable for a change that also involves another file.
+func (c *request) nameableWith(other *node) status {
 	if other.none() {
 		return errNoFileHandle
 	}
@@ -179,7 +179,7 @@ func (c *request) beside(other *node) status {
 
 // moveName renames from the directory source.
 func (c *request) moveName(source node, from, to string) status {
-	if st := c.beside(&source); st != ok {
+	if st := c.nameableWith(&source); st != ok {
 		return st
 	}
 	target := c.cur
@@ -197,7 +197,7 @@ func (c *request) moveName(source node, from, to string) status {
 
 // addName gives a file one more name.
 func (c *request) addName(of node, name string) status {
-	if st := c.beside(&of); st != ok {
+	if st := c.nameableWith(&of); st != ok {
 		return st
 	}
 	return c.once(stepName, func() status {

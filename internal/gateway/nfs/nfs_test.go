@@ -12,7 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
@@ -27,17 +27,17 @@ func TestClientsSayWhoTheyAre(t *testing.T) {
 	s := newSetting(t)
 	p := s.client("one", 0)
 	first := p.clientID
-	r := p.ask(exchange("one", "first life", 0)).want(42, ok)
+	r := p.ask(exchange("one", "first boot", 0)).want(42, ok)
 	if id, _, flags := r.Uint64(), r.Uint32(), r.Uint32(); id != first || flags&flagConfirmed == 0 {
 		t.Errorf("who asks anew is client %x with flags %x, and was %x", id, flags, first)
 	}
 	if r.Uint32(); r.Uint64() != 0 || string(r.Opaque(100)) != "01000000-0000-0000-0000-000000000000/127.0.0.1" || string(r.Opaque(100)) != "01000000-0000-0000-0000-000000000000" {
 		t.Error("the server has another name")
 	}
-	p.ask(exchange("one", "first life", flagUpdate)).want(42, ok)
+	p.ask(exchange("one", "first boot", flagUpdate)).want(42, ok)
 	p.ask(exchange("one", "another", flagUpdate)).want(42, errNotSame)
-	p.ask(exchange("two", "first life", flagUpdate)).want(42, errNoEnt)
-	p.ask(exchange("one", "first life", 0x80)).want(42, errInval)
+	p.ask(exchange("two", "first boot", flagUpdate)).want(42, errNoEnt)
+	p.ask(exchange("one", "first boot", 0x80)).want(42, errInval)
 	p.ask(createSession(first, 1)).want(43, ok) // the answer that was given
 	p.ask(createSession(first, 3)).want(43, errSeqMisordered)
 	p.ask(createSession(99, 1)).want(43, errStaleClientID)
@@ -46,11 +46,11 @@ func TestClientsSayWhoTheyAre(t *testing.T) {
 	other := s.dial(5)
 	other.ask(exchange("one", "theft", 0)).want(42, errClidInUse)
 
-	// Another life of the client ends the first when it has a session.
+	// A new incarnation of the client ends the first when it creates a session.
 	again := s.dial(0)
-	again.ask(exchange("one", "second life", 0)).want(42, ok)
+	again.ask(exchange("one", "second boot", 0)).want(42, ok)
 	p.do(root).want(24, ok)
-	again.begin("one", "second life")
+	again.begin("one", "second boot")
 	p.ask(p.sequence(0, 9, false)).want(opSequence, errBadSession)
 	again.do(putFH(again.at("f")), readOp(id, 0, 1)).want(22, ok).want(25, errBadStateID)
 
@@ -363,7 +363,7 @@ func TestExportsSayWhoMayDoWhat(t *testing.T) {
 	p.do(putFH(f), lockOp(id, "process", writeLock, 0, 1)).want(22, ok).want(12, ok)
 	s.export()
 	p.do(putFH(h)).want(22, errStale)
-	if x := s.tenants()[0]; x.Opens+x.Locked > 0 {
+	if x := s.records()[0]; x.Opens+x.Locked > 0 {
 		t.Errorf("%d files and %d locks are left", x.Opens, x.Locked)
 	}
 
@@ -438,8 +438,8 @@ func TestLocksExcludeMounts(t *testing.T) {
 
 	// An unresponsive client loses a lock when another client requests it.
 	p.do(putFH(f), lockOp(id, "second", writeLock, 20, 1)).want(22, ok).want(12, ok)
-	for range host.Ticks {
-		s.server.host.Tick()
+	for range clientstate.Ticks {
+		s.server.records.Tick()
 	}
 	p.do(root).want(24, ok)
 	s.expire()
@@ -600,7 +600,7 @@ func FuzzCompound(f *testing.F) {
 			}
 			return &answer{Reader: xdr.NewReader(results.Bytes()[12:]), t: t}
 		}
-		id := ask(1, exchange("fuzz", "life", 0), nil).want(42, ok).Uint64()
+		id := ask(1, exchange("fuzz", "boot", 0), nil).want(42, ok).Uint64()
 		p := &peer{session: ask(1, createSession(id, 1), nil).want(43, ok).Fixed(16)}
 		ask(2, func(w *xdr.Writer) { p.sequence(3, 1, false)(w); reclaimComplete(w) }, nil)
 		for _, seq := range []uint32{1, 1, 2} {

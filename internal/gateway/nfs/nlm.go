@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -83,7 +83,7 @@ func (l *nlmLock) write(w *xdr.Writer) {
 func (l *nlmLock) of(ino ashlar.Inode) wire.Lock {
 	x := wire.Lock{
 		Inode: ino, Class: wire.LockPOSIX, Type: wire.Shared, Start: l.off, End: wire.LockEnd, PID: l.pid,
-		Owner: host.Owner(fmt.Appendf(nil, "%d %s", l.pid, l.machine)),
+		Owner: clientstate.Owner(fmt.Appendf(nil, "%d %s", l.pid, l.machine)),
 	}
 	if l.exclusive {
 		x.Type = wire.Exclusive
@@ -102,7 +102,7 @@ type nlmCall struct {
 	message      bool
 	cookie       []byte
 	block        bool
-	life         uint32 // the state of the client's NSM, 0 if it is not known
+	nsmState     uint32 // the state of the client's NSM, 0 if it is not known
 	deny, access uint32
 
 	waiter *waiter // that it has begun
@@ -135,7 +135,7 @@ func (c *request) serveNLM() oncrpc.Status {
 	if !x.message || st != oncrpc.Success {
 		return st
 	}
-	if len(c.shown()) > 0 { // strangers are not called
+	if len(c.shown()) > 0 { // clients without exports get no callback
 		c.s.callBack(c.ctx, c.route(), x.procedure+asResults, c.w.Bytes()[start:])
 	}
 	return oncrpc.Silence
@@ -161,7 +161,7 @@ func (c *nlmCall) readArgs() {
 	}
 	if c.read(r); c.procedure == procLock {
 		r.Bool()
-		c.life = r.Uint32()
+		c.nsmState = r.Uint32()
 	}
 }
 
@@ -226,7 +226,7 @@ func (c *nlmCall) do(l *locker, want wire.Lock) status {
 	case procUnlock:
 		want.Type = wire.Unlocked
 	}
-	if err := l.hear(c.ctx, c.life); err != nil {
+	if err := l.hear(c.ctx, c.nsmState); err != nil {
 		return c.statusOf(err)
 	}
 	if st := c.set(l, want); c.waiter == nil {
@@ -236,7 +236,7 @@ func (c *nlmCall) do(l *locker, want wire.Lock) status {
 }
 
 func (c *nlmCall) test(l *locker, want wire.Lock) status {
-	r, err := l.tenant.TestLock(c.ctx, want)
+	r, err := l.record.TestLock(c.ctx, want)
 	if err != nil || !r.Found {
 		return c.statusOf(err)
 	}
@@ -262,12 +262,12 @@ func (c *nlmCall) set(l *locker, want wire.Lock) status {
 	if err := p.withdraw(c.ctx, want); err != nil {
 		return c.statusOf(err)
 	}
-	switch granted, err := l.tenant.SetLock(c.ctx, want, wire.Note{}); {
+	switch granted, err := l.record.SetLock(c.ctx, want, wire.Note{}); {
 	case err != nil || granted:
 		return c.statusOf(err)
 	case !c.block:
 		return errDenied
-	case !c.s.roomFor(l.kept(), waitersMax):
+	case !c.s.mayAdd(l.kept(), waitersMax):
 		return errNoSpc
 	}
 	c.waiter = p.wait(c.nlmLock, c.route())

@@ -9,15 +9,15 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const (
-	// lockerPrefix begins the names of tenants that are lockers.
+	// lockerPrefix begins the names of the client records of lockers.
 	lockerPrefix = "nlm "
-	// lifeKey is that of the note with a locker's life, a u32. Its others are of waiters.
-	lifeKey = 0
+	// nsmStateKey is the key of the note with a locker's NSM state, a u32. The other notes belong to waiters.
+	nsmStateKey = 0
 )
 
 // locker is a machine that takes locks by NLM, known by its address and its name: many have one address behind NAT, and
@@ -26,11 +26,11 @@ const (
 // Lock order: living, process.mu, mu.
 type locker struct {
 	s       *Server
-	tenant  *host.Tenant
+	record  *clientstate.Record
 	waiters atomic.Int32
 
-	living sync.RWMutex // is shared by who is in a process, and guards life
-	life   uint32       // the state of its NSM, 0 if that is not known
+	restartMu sync.RWMutex // guards nsmState; held shared while a call is in a process
+	nsmState  uint32       // the state of its NSM, 0 if that is not known
 
 	mu        sync.Mutex
 	processes map[processKey]*process
@@ -47,22 +47,22 @@ func shortName(machine string) string {
 	}, name)
 }
 
-// asLocker calls do as a call of the tenant that has the locks of a machine.
+// asLocker calls do as a call of the client record that holds a machine's locks.
 func (c *request) asLocker(machine string, do func(*locker) status) status {
 	name := c.call.Conn.Remote.Addr().String() + " " + shortName(machine)
-	who := host.Who{Name: lockerPrefix + name, Label: c.visitorName(), Keep: true, Load: c.s.loadLocker(c.call.Conn.Local.Addr())}
-	return c.as(who, func() status { return do(c.tenant.Guest.(*locker)) })
+	who := clientstate.Who{Name: lockerPrefix + name, Label: c.visitorName(), Keep: true, Load: c.s.loadLocker(c.call.Conn.Local.Addr())}
+	return c.as(who, func() status { return do(c.record.State.(*locker)) })
 }
 
-// loadLocker returns the Load of a host.Who. What was waited for at the last gateway is so here.
-func (s *Server) loadLocker(at netip.Addr) func(*host.Tenant, []wire.Note) host.Guest {
-	return func(t *host.Tenant, notes []wire.Note) host.Guest {
-		l := &locker{s: s, tenant: t, processes: map[processKey]*process{}}
+// loadLocker returns the Load of a clientstate.Who. It resumes the lock requests that waited at the previous gateway.
+func (s *Server) loadLocker(at netip.Addr) func(*clientstate.Record, []wire.Note) clientstate.ProtocolState {
+	return func(rec *clientstate.Record, notes []wire.Note) clientstate.ProtocolState {
+		l := &locker{s: s, record: rec, processes: map[processKey]*process{}}
 		for _, n := range notes {
-			if n.Key != lifeKey {
+			if n.Key != nsmStateKey {
 				l.resume(at, n)
 			} else if len(n.Value) >= 4 {
-				l.life = binary.BigEndian.Uint32(n.Value)
+				l.nsmState = binary.BigEndian.Uint32(n.Value)
 			}
 		}
 		return l
@@ -71,42 +71,43 @@ func (s *Server) loadLocker(at netip.Addr) func(*host.Tenant, []wire.Note) host.
 
 // fetchLockers takes those of an address that is coming to this machine: who waits for a grant makes no call.
 func (s *Server) fetchLockers(ctx context.Context, at netip.Addr) {
-	if err := s.host.Fetch(ctx, host.Who{At: at, Name: lockerPrefix, Keep: true, Load: s.loadLocker(at)}); err != nil && ctx.Err() == nil {
+	if err := s.records.Fetch(ctx, clientstate.Who{At: at, Name: lockerPrefix, Keep: true, Load: s.loadLocker(at)}); err != nil && ctx.Err() == nil {
 		s.log.Info("nfs: cannot take over the pending NFS 3 lock requests of a floating address; clients must repeat them", "address", at, "err", err)
 	}
 }
 
-// Parting implements host.Guest. To set a lock again does no harm.
-func (*locker) Parting() []host.Answer { return nil }
+// Parting returns no replies, because setting a lock again does no harm.
+func (*locker) Parting() []clientstate.Answer { return nil }
 
-// hear is told the life in which a lock is asked for. That of a later one may come before the news of the restart.
-func (l *locker) hear(ctx context.Context, life uint32) error {
-	l.living.RLock()
-	known := life <= l.life
-	l.living.RUnlock()
+// hear takes the NSM state of a lock request. A request after a restart may arrive before the notification of that
+// restart.
+func (l *locker) hear(ctx context.Context, nsmState uint32) error {
+	l.restartMu.RLock()
+	known := nsmState <= l.nsmState
+	l.restartMu.RUnlock()
 	if known {
 		return nil
 	}
-	l.living.Lock()
-	defer l.living.Unlock()
-	if life <= l.life {
+	l.restartMu.Lock()
+	defer l.restartMu.Unlock()
+	if nsmState <= l.nsmState {
 		return nil
 	}
-	return l.begin(ctx, life, l.life != 0)
+	return l.begin(ctx, nsmState, l.nsmState != 0)
 }
 
-// restarted gives up all that the machine had, unless it is known to be in that life already, or a later one.
-func (l *locker) restarted(ctx context.Context, life uint32) error {
-	l.living.Lock()
-	defer l.living.Unlock()
-	if life != 0 && life <= l.life {
+// restarted releases all locks of the machine, unless its known NSM state is already nsmState or later.
+func (l *locker) restarted(ctx context.Context, nsmState uint32) error {
+	l.restartMu.Lock()
+	defer l.restartMu.Unlock()
+	if nsmState != 0 && nsmState <= l.nsmState {
 		return nil
 	}
-	return l.begin(ctx, life, true)
+	return l.begin(ctx, nsmState, true)
 }
 
-// begin notes a life. living must be held, so that nobody is in a process.
-func (l *locker) begin(ctx context.Context, life uint32, anew bool) error {
+// begin records an NSM state. restartMu must be held exclusively, so that no call is in a process.
+func (l *locker) begin(ctx context.Context, nsmState uint32, anew bool) error {
 	if anew {
 		for key, p := range l.processes {
 			if err := p.withdraw(ctx, wire.Lock{End: wire.LockEnd}); err != nil {
@@ -114,13 +115,13 @@ func (l *locker) begin(ctx context.Context, life uint32, anew bool) error {
 			}
 			delete(l.processes, key)
 		}
-		if err := l.tenant.Clear(ctx); err != nil {
+		if err := l.record.Clear(ctx); err != nil {
 			return err
 		}
 	}
-	err := l.tenant.Put(ctx, wire.Note{Key: lifeKey, Value: binary.BigEndian.AppendUint32(nil, life)})
+	err := l.record.Put(ctx, wire.Note{Key: nsmStateKey, Value: binary.BigEndian.AppendUint32(nil, nsmState)})
 	if err == nil {
-		l.life = life
+		l.nsmState = nsmState
 	}
 	return err
 }
@@ -143,7 +144,7 @@ type process struct {
 // enter returns whose a lock is, once nobody else is in it. leave must follow.
 func (l *locker) enter(of wire.Lock) *process {
 	key := processKey{of.Inode, of.Owner}
-	l.living.RLock()
+	l.restartMu.RLock()
 	l.mu.Lock()
 	p := l.processes[key]
 	if p == nil {
@@ -164,5 +165,5 @@ func (p *process) leave() {
 	}
 	l.mu.Unlock()
 	p.mu.Unlock()
-	l.living.RUnlock()
+	l.restartMu.RUnlock()
 }

@@ -10,7 +10,7 @@ import (
 // are for other machines to call.
 const procStat, procNotify = 1, 6
 
-// serveNSM carries out a call of NSM. Gateways never make one: to clients they have a single life.
+// serveNSM executes a call of NSM. Gateways never send one, because to clients they never restart.
 func (c *request) serveNSM() oncrpc.Status {
 	switch c.call.Procedure {
 	case procStat:
@@ -23,22 +23,22 @@ func (c *request) serveNSM() oncrpc.Status {
 	return oncrpc.NoProcedure
 }
 
-// restarted implements SM_NOTIFY, and FREE_ALL of NLM, whose clients do not count their lives. A machine speaks for
-// itself alone.
+// restarted implements SM_NOTIFY, and FREE_ALL of NLM, whose clients have no NSM state. A machine can only report its
+// own restart.
 func (c *request) restarted(counted bool) oncrpc.Status {
 	id := c.identify(c.call.XID)
-	machine, life := string(c.r.Opaque(netobjMax)), c.r.Uint32()
+	machine, nsmState := string(c.r.Opaque(netobjMax)), c.r.Uint32()
 	if c.r.Err() != nil {
 		return oncrpc.MalformedArgs
 	}
 	if !counted {
-		life = 0
+		nsmState = 0
 	}
-	if c.stranger() || slices.ContainsFunc(c.shown(), c.refusesPort) {
+	if c.hasNoExports() || slices.ContainsFunc(c.shown(), c.refusesPort) {
 		return oncrpc.Success
 	}
 	return c.single(id, true, func() status {
-		st := c.asLocker(machine, func(l *locker) status { return c.statusOf(l.restarted(c.ctx, life)) })
+		st := c.asLocker(machine, func(l *locker) status { return c.statusOf(l.restarted(c.ctx, nsmState)) })
 		if st == ok {
 			st = c.asVisitor(func(v *visitor) status { return c.unshareAll(v, machine) })
 		}

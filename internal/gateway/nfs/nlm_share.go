@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -35,11 +35,11 @@ func sharer(machine string) string { return "share " + shortName(machine) }
 
 // share implements SHARE and UNSHARE.
 func (c *nlmCall) share(v *visitor, ino ashlar.Inode) status {
-	n := wire.Note{Key: host.Owner(fmt.Appendf(nil, "%d %q %q", ino, c.machine, c.owner)), Inode: ino}
+	n := wire.Note{Key: clientstate.Owner(fmt.Appendf(nil, "%d %q %q", ino, c.machine, c.owner)), Inode: ino}
 	v.shares.changing.Lock()
 	defer v.shares.changing.Unlock()
 	if c.procedure == procShare {
-		if !c.s.roomFor(len(v.shares.notes), statesMax) {
+		if !c.s.mayAdd(len(v.shares.notes), statesMax) {
 			return errNoSpc
 		}
 		n.Access, n.Deny, n.Value = wire.Share(c.access), wire.Share(c.deny), []byte(sharer(c.machine))
@@ -68,7 +68,7 @@ func (c *request) putShare(s *shares, n wire.Note) status {
 		}
 		n, n.Value = was, nil
 	}
-	if err := c.tenant.Put(c.ctx, n); errors.Is(err, ashlar.Busy) {
+	if err := c.record.Put(c.ctx, n); errors.Is(err, ashlar.Busy) {
 		return errDenied
 	} else if err != nil {
 		return c.statusOf(err)

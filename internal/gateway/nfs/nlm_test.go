@@ -24,13 +24,13 @@ type lockd struct {
 	heard    [procGranted + asResults + 1]chan []byte // by procedure
 	messages bool                                     // it sends those, as macOS does
 	name     string
-	life     int
+	nsmState int
 	cookies  int
 	file     string
 }
 
 func newLockd(t *testing.T, network string) *lockd {
-	d := &lockd{network: network, name: "one", life: 3}
+	d := &lockd{network: network, name: "one", nsmState: 3}
 	for i := range d.heard {
 		d.heard[i] = make(chan []byte, 16)
 	}
@@ -109,12 +109,12 @@ func (d *lockd) bytes(pid int, off, n uint64) []any {
 // lock, wait and unlock are of the whole file, exclusively.
 func (d *lockd) lock(want nlmStatus, pid int) {
 	d.t.Helper()
-	d.want(want, procLock, false, true, d.bytes(pid, 0, 0), false, d.life).rest()
+	d.want(want, procLock, false, true, d.bytes(pid, 0, 0), false, d.nsmState).rest()
 }
 
 func (d *lockd) wait(want nlmStatus, pid int) {
 	d.t.Helper()
-	d.want(want, procLock, true, true, d.bytes(pid, 0, 0), false, d.life).rest()
+	d.want(want, procLock, true, true, d.bytes(pid, 0, 0), false, d.nsmState).rest()
 }
 
 func (d *lockd) unlock(pid int) {
@@ -136,8 +136,8 @@ func (d *lockd) answer(s *setting, cookie string, st nlmStatus) {
 	d.t.Helper()
 	d.call(nlmProgram, procGranted+asResults, cookie, int(st))
 	s.eventually("nobody waits", func() bool {
-		for _, t := range s.server.host.Tenants() {
-			if l, is := t.Guest.(*locker); is {
+		for _, t := range s.server.records.Records() {
+			if l, is := t.State.(*locker); is {
 				l.mu.Lock()
 				defer l.mu.Unlock()
 				if len(l.processes) > 0 {
@@ -170,7 +170,7 @@ func TestNLMLocksAreThoseOfMountsAndVersion4(t *testing.T) {
 	mount := s.atMount(d.file)
 	id, f := p.open(p.at(), "f", "o")
 
-	d.want(nlmGranted, procLock, false, false, d.bytes(1, 10, 5), false, d.life)
+	d.want(nlmGranted, procLock, false, false, d.bytes(1, 10, 5), false, d.nsmState)
 	d.want(nlmGranted, procTest, true, d.bytes(1, 0, 0)).rest()
 	d.want(nlmGranted, procTest, false, d.bytes(2, 0, 0)).rest()
 	d.want(nlmDenied, procTest, true, d.bytes(2, 14, ^uint64(0))).rest(false, 1, "nfs3 127.0.0.1", uint64(10), uint64(5))
@@ -250,7 +250,7 @@ func TestNLMARefusedGrantIsGivenBackOnlyIfTheClientCanNotHaveIt(t *testing.T) {
 	d.lock(nlmDenied, 1)
 
 	for pid := 3; pid <= 4; pid++ { // it has a shared lock from before
-		d.want(nlmGranted, procLock, false, false, d.bytes(pid, 0, 0), false, d.life)
+		d.want(nlmGranted, procLock, false, false, d.bytes(pid, 0, 0), false, d.nsmState)
 	}
 	d.answer(s, grant(3, 4), nlmDenied)
 	d.lock(nlmDenied, 1)
@@ -259,8 +259,8 @@ func TestNLMARefusedGrantIsGivenBackOnlyIfTheClientCanNotHaveIt(t *testing.T) {
 func TestNLMTellsOfADeadlock(t *testing.T) {
 	s := newSetting(t)
 	d := s.lockd("udp")
-	d.want(nlmGranted, procLock, false, true, d.bytes(1, 1, 1), false, d.life)
-	d.want(nlmGranted, procLock, false, true, d.bytes(2, 2, 1), false, d.life)
+	d.want(nlmGranted, procLock, false, true, d.bytes(1, 1, 1), false, d.nsmState)
+	d.want(nlmGranted, procLock, false, true, d.bytes(2, 2, 1), false, d.nsmState)
 	d.wait(nlmBlocked, 1)
 	d.peer3 = s.mount3("tcp")
 	d.wait(nlmDeadlock, 2)
@@ -287,10 +287,10 @@ func TestNLMLocksGoWhenTheirMachineIsStartedAnew(t *testing.T) {
 	d.call(nsmProgram, procNotify, "one", 3) // old news
 	d.lock(nlmDenied, 3)
 	d.call(nsmProgram, procNotify, "One.example.org", 5)
-	d.life = 5
+	d.nsmState = 5
 	d.lock(nlmGranted, 3)
 
-	d.life = 7
+	d.nsmState = 7
 	d.lock(nlmGranted, 4)
 	d.call(nsmProgram, procNotify, "one", 7)
 	d.call(nsmProgram, procNotify, "one", 5)
@@ -306,7 +306,7 @@ func TestNLMLocksAreFreedOnlyFromAPortThatAllExportsTake(t *testing.T) {
 	d.lock(nlmGranted, 1)
 	s.mkdir(s.mount.Root(), "d")
 	s.export(exportOf("main", "/", "/main"), admin.Export{Volume: "main", Path: "/d", Mount: "/d", Rules: []admin.ExportRule{{To: admin.AllAddresses}}})
-	d.call(nsmProgram, procNotify, d.name, d.life+2)
+	d.call(nsmProgram, procNotify, d.name, d.nsmState+2)
 	d.call(nlmProgram, procFreeAll, d.name, 0)
 	d.lock(nlmDenied, 2)
 }
@@ -329,7 +329,7 @@ func TestNLMLocksAndWaitersOutliveTheirGateway(t *testing.T) {
 		other(wire.Unlocked)
 		d.answer(next, d.granted(2), nlmGranted)
 		d.file = held
-		d.call(nsmProgram, procNotify, d.name, d.life)
+		d.call(nsmProgram, procNotify, d.name, d.nsmState)
 		d.lock(nlmDenied, 3)
 		if d.unlock(1); !mount(wire.Exclusive) || other(wire.Shared) {
 			t.Error("the locks are not as the client knows them")

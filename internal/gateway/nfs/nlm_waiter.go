@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
@@ -61,22 +61,22 @@ func (p *process) waiting(want wire.Lock) *waiter {
 // wait begins to wait for a lock.
 func (p *process) wait(said nlmLock, r route) *waiter {
 	l := p.locker
-	patience, stop := context.WithCancel(l.tenant.Staying())
+	patience, stop := context.WithCancel(l.record.Staying())
 	w := &waiter{locker: l, said: said, want: said.of(p.ino), route: r, stop: stop, answered: make(chan struct{}), decided: make(chan struct{})}
 	p.waiters = append(p.waiters, w)
 	l.waiters.Add(1)
-	if !l.tenant.Go(func(ctx context.Context) error { return w.run(ctx, patience) }) {
-		w.err = host.ErrMoved
+	if !l.record.Go(func(ctx context.Context) error { return w.run(ctx, patience) }) {
+		w.err = clientstate.ErrMoved
 		close(w.decided)
 	}
 	return w
 }
 
-// run is the life of a waiter.
+// run waits for the lock and notifies the client.
 func (w *waiter) run(ctx, patience context.Context) error {
-	t := w.locker.tenant
-	if w.held, w.err = t.Holds(ctx, w.want.Inode, w.want.Owner); w.err == nil {
-		w.granted, w.err = t.WaitLock(ctx, patience, w.want)
+	rec := w.locker.record
+	if w.held, w.err = rec.Holds(ctx, w.want.Inode, w.want.Owner); w.err == nil {
+		w.granted, w.err = rec.WaitLock(ctx, patience, w.want)
 	}
 	close(w.decided)
 	<-w.answered
@@ -84,11 +84,11 @@ func (w *waiter) run(ctx, patience context.Context) error {
 	p := w.locker.enter(w.want)
 	defer p.leave()
 	switch {
-	case host.Unsure(w.err):
+	case clientstate.Unsure(w.err):
 		return w.err
 	case w.over:
 		return nil
-	case t.Staying().Err() != nil: // the next gateway goes on, by the note
+	case rec.Staying().Err() != nil: // the next gateway goes on, by the note
 		return nil
 	case unwanted:
 		return p.giveUp(ctx, w)
@@ -100,11 +100,11 @@ func (w *waiter) run(ctx, patience context.Context) error {
 func (p *process) end(ctx context.Context, w *waiter) error {
 	w.stop()
 	<-w.decided
-	if host.Unsure(w.err) {
+	if clientstate.Unsure(w.err) {
 		return w.err
 	}
 	if w.key != 0 {
-		if err := p.locker.tenant.Put(ctx, wire.Note{Key: w.key}); err != nil {
+		if err := p.locker.record.Put(ctx, wire.Note{Key: w.key}); err != nil {
 			return err
 		}
 	}
@@ -121,7 +121,7 @@ func (p *process) giveUp(ctx context.Context, w *waiter) error {
 	}
 	back := w.want
 	back.Type = wire.Unlocked
-	_, err := p.locker.tenant.SetLock(ctx, back, wire.Note{})
+	_, err := p.locker.record.SetLock(ctx, back, wire.Note{})
 	return err
 }
 
@@ -171,7 +171,7 @@ func (w *waiter) tell(ctx context.Context, cookie grantCookie) bool {
 	var args xdr.Writer
 	args.Opaque(cookie[:])
 	w.said.write(&args)
-	if !w.over && w.locker.tenant.Sure() && w.locker.s.callBack(ctx, w.route, procGranted+asMessage, args.Bytes()) {
+	if !w.over && w.locker.record.Sure() && w.locker.s.callBack(ctx, w.route, procGranted+asMessage, args.Bytes()) {
 		w.told = true
 	}
 	return w.told
@@ -197,8 +197,8 @@ func (w *waiter) note(ctx context.Context) error {
 	v.Text(w.route.to.String())
 	v.Text(w.route.network)
 	w.said.write(&v)
-	w.key = w.locker.tenant.Number()
-	return w.locker.tenant.Put(ctx, wire.Note{Key: w.key, Value: v.Bytes()})
+	w.key = w.locker.record.Number()
+	return w.locker.record.Put(ctx, wire.Note{Key: w.key, Value: v.Bytes()})
 }
 
 // resume waits for what a note says.
@@ -208,7 +208,7 @@ func (l *locker) resume(at netip.Addr, n wire.Note) {
 	network := string(r.Opaque(netobjMax))
 	said := nlmLock{exclusive: r.Bool()}
 	if said.read(&r); err != nil || r.Err() != nil || len(said.handle) != handleBytes {
-		l.tenant.Drop(n.Key)
+		l.record.Drop(n.Key)
 		return
 	}
 	p := l.enter(said.of(inodeOf([]byte(said.handle))))

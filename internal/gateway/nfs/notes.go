@@ -3,7 +3,7 @@ package nfs
 import (
 	"net/netip"
 
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -86,14 +86,14 @@ func (l *locking) note() wire.Note {
 	return wire.Note{Key: l.number, Value: encodeNote(noteLocks, (&lockNote{l.open.number, l.owner, l.name}).fields)}
 }
 
-// loadLives makes a client of what its last host has noted.
-func loadLives(t *host.Tenant, notes []wire.Note) host.Guest {
-	l := &lives{tenant: t}
+// loadClient4 rebuilds a client from the notes that the previous owner of its record has stored.
+func loadClient4(rec *clientstate.Record, notes []wire.Note) clientstate.ProtocolState {
+	l := &client4{record: rec}
 	var who identity
 	if len(notes) == 0 || !decodeNote(notes[0].Value, noteClient, who.fields) {
 		return l
 	}
-	x := newCaller(t, who)
+	x := newCaller(rec, who)
 	for _, n := range notes {
 		x.loadDelegation(n)
 		o := &open{number: n.Key, key: opened{ino: n.Inode}, sharing: sharing{access: n.Access, deny: n.Deny}}
@@ -108,7 +108,7 @@ func loadLives(t *host.Tenant, notes []wire.Note) host.Guest {
 		}
 		o, there := x.states[of.open].(*open)
 		if !there { // it was dropped, and the masters were not told yet
-			t.Drop(n.Key)
+			rec.Drop(n.Key)
 			continue
 		}
 		if old := o.locks[of.owner]; old != nil { // likewise

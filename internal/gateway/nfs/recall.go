@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -31,7 +31,7 @@ const superviseEvery = 250 * time.Millisecond
 
 // recallState is how far the recall of a delegation has come.
 type recallState struct {
-	contacted    time.Time // first sign of life from the client after the recall
+	contacted    time.Time // first contact from the client after the recall
 	revocation   uint64    // number of its revocation among the client's; 0 if it is not revoked
 	trustedUntil time.Time // once it is revoked
 	heard        time.Time // when the client was known to have seen statusRevoked for it
@@ -46,7 +46,7 @@ type recalls struct {
 	recalledAll bool
 	uncontacted bool // a recalled delegation has no time of contact
 
-	renewed     time.Time // last SEQUENCE, or when this host took the client
+	renewed     time.Time // last SEQUENCE, or when this gateway took the client over
 	revocations uint64
 	seen        atomic.Uint64 // revocations that a reply has reported which the client is known to have received
 
@@ -59,8 +59,8 @@ func (r *recalls) init() {
 }
 
 // recallByKey acts on a recall from the masters.
-func (s *Server) recallByKey(t *host.Tenant, key uint64) {
-	x := callerOf(t)
+func (s *Server) recallByKey(rec *clientstate.Record, key uint64) {
+	x := callerOf(rec)
 	if x == nil { // the record is about to be cleared
 		return
 	}
@@ -70,7 +70,7 @@ func (s *Server) recallByKey(t *host.Tenant, key uint64) {
 	case *delegation:
 		s.recall(x, d)
 	case nil: // the masters have stored a delegation whose refusal overtook it
-		t.Go(func(ctx context.Context) error { return t.Put(ctx, wire.Note{Key: key}) })
+		rec.Go(func(ctx context.Context) error { return rec.Put(ctx, wire.Note{Key: key}) })
 	}
 }
 
@@ -103,7 +103,7 @@ func (s *Server) recall(x *caller, d *delegation) {
 
 // sendRecalls sends CB_RECALL for each unsent recall, until the client has accepted it.
 func (x *caller) sendRecalls() {
-	ctx := x.tenant.Staying()
+	ctx := x.record.Staying()
 	for {
 		d, received := x.nextRecall()
 		if d == nil {
@@ -157,7 +157,7 @@ func (x *caller) nextRecall() (d *delegation, received bool) {
 
 // endLater deletes a delegation in the background.
 func (x *caller) endLater(d *delegation) {
-	x.tenant.Go(func(ctx context.Context) error { return x.endDelegation(ctx, d) })
+	x.record.Go(func(ctx context.Context) error { return x.endDelegation(ctx, d) })
 }
 
 // supervise revokes and releases the recalled delegations of a client in time.
@@ -165,9 +165,9 @@ func (s *Server) supervise(x *caller) {
 	for {
 		due, more := s.overdue(x)
 		for _, d := range due {
-			x.tenant.Go(func(ctx context.Context) error { return x.release(ctx, d) })
+			x.record.Go(func(ctx context.Context) error { return x.release(ctx, d) })
 		}
-		if !more || !clock.Sleep(x.tenant.Staying(), clock.Real, superviseEvery) {
+		if !more || !clock.Sleep(x.record.Staying(), clock.Real, superviseEvery) {
 			return
 		}
 	}
@@ -223,7 +223,7 @@ func (x *caller) release(ctx context.Context, d *delegation) error {
 	if freed {
 		return nil
 	}
-	return x.tenant.Put(ctx, d.note(false))
+	return x.record.Put(ctx, d.note(false))
 }
 
 // revokeUnexported revokes a client's delegations of files that it may no longer use. The client

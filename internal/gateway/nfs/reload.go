@@ -8,8 +8,8 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// A command that changes the exports waits until each gateway has reloaded them or has lost its session.
-// So a gateway may use its exports only while the session in which it has read them lasts.
+// A command that changes the exports waits until each gateway has reloaded them or its session has expired. So a
+// gateway may use its exports only during the session in which it has read them.
 
 const (
 	// reloadTimeout is how long a call waits for current exports before its connection is closed.

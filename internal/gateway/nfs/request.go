@@ -5,7 +5,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -23,10 +23,10 @@ type request struct {
 	claimed ashlar.Cred  // by AUTH_SYS
 	managed *ashlar.Cred // the same with the groups of its account, once they are looked up
 
-	tenant    *host.Tenant // once it is admitted
-	trace     host.Trace   // which call it is, and what was done for it, here or elsewhere
-	operation uint8        // which of its operations is carried out
-	unsure    bool         // it is not known what became of it
+	record    *clientstate.Record  // once it is admitted
+	progress  clientstate.Progress // which call it is, and what was done for it, here or elsewhere
+	operation uint8                // which of its operations is carried out
+	unsure    bool                 // it is not known what became of it
 
 	did meter.Request
 

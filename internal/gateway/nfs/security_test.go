@@ -251,7 +251,7 @@ func TestAKeysRulesHoldOnTopOfTheExports(t *testing.T) {
 	node := keys.Node("n1", "nas")
 	s := newSetting(t).guarded("", "mtls", TLS{Ring: node})
 	with := func(r wire.Rights) *peer { return s.dialTLS(node, keys.Key("k", r)) }
-	begun := func(p *peer) *peer { p.begin("one", "life"); return p }
+	begun := func(p *peer) *peer { p.begin("one", "boot"); return p }
 	volume := s.mount.Volume().ID
 	begun(with(wire.Rights{Volumes: []ashlar.VolumeID{volume}, From: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})).isTakenFor("0")
 	begun(with(wire.Rights{Squash: true})).isTakenFor("65534")
@@ -259,7 +259,7 @@ func TestAKeysRulesHoldOnTopOfTheExports(t *testing.T) {
 	dir := p.at()
 	p.on(dir, mkdir("d", 0o777), errROFS)
 	p = with(wire.Rights{Volumes: []ashlar.VolumeID{volume + 1}})
-	p.ask(exchange("one", "life", 0)).want(42, errAccess)
+	p.ask(exchange("one", "boot", 0)).want(42, errAccess)
 	old := func(p *peer) *peer3 { return &peer3{t: t, rpc: oncrpc.NewClient(p.c)} }
 	old(p).do(errAccess, getattr3, string(dir))
 
@@ -284,7 +284,7 @@ func TestAPredecessorsKeyHasItsRecordedRightsUntilItIsRevoked(t *testing.T) {
 	recorded.Squash, recorded.Authority = true, nil // a record names no CA
 	s := newSetting(t).guarded("", "mtls", TLS{Ring: node, IdentifyPredecessorKey: func([]byte) (wire.Holder, error) { return recorded, nil }})
 	p := s.dialTLS(node, old)
-	p.begin("one", "life")
+	p.begin("one", "boot")
 	p.isTakenFor("65534")
 	keys.Revoke(old)
 	if _, err := (&peer3{t: t, rpc: oncrpc.NewClient(p.c)}).try(programs[0], procCompound, "", 2, 0); !errors.Is(err, oncrpc.ErrRefused) {
@@ -301,7 +301,7 @@ func TestAConfiguredCertificateIsRenewedWithoutARestart(t *testing.T) {
 		if err = errors.Join(err, os.WriteFile(file, text, 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		s.dialTLS(bought, nil).begin(name, "life")
+		s.dialTLS(bought, nil).begin(name, "boot")
 	}
 }
 

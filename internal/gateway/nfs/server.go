@@ -12,8 +12,8 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/idmap"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/portmap"
@@ -65,7 +65,7 @@ type Server struct {
 	scope   string
 	fsid    uint64 // of all volumes, with the number of each
 	exports atomic.Pointer[exports]
-	host    *host.Host
+	records *clientstate.Manager
 	v3      *server3
 	census  census
 
@@ -93,7 +93,7 @@ func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error
 	}
 	s := &Server{
 		cluster: cluster, log: socket.NewLog(log), refusals: socket.NewLog(log), slog: log, seals: seals, scope: cluster.Cluster().String(),
-		host: host.New(cluster.Masters(), log), v3: newServer3(), volumes: map[ashlar.VolumeID]*file.FS{},
+		records: clientstate.New(cluster.Masters(), log), v3: newServer3(), volumes: map[ashlar.VolumeID]*file.FS{},
 		census: census{most: allStatesMax}, accounts: idmap.New(),
 	}
 	id := cluster.Cluster()
@@ -147,10 +147,10 @@ func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint6
 	errs, partial = append(errs, err), partial || err != nil
 	now.partial = partial
 	s.exports.Store(now)
-	for _, t := range s.host.Tenants() {
-		if l, is := t.Guest.(*lives); is && !partial && t.Join() {
+	for _, rec := range s.records.Records() {
+		if l, is := rec.State.(*client4); is && !partial && rec.Join() {
 			errs = append(errs, l.closeUnexported(ctx, now), s.revokeUnexported(ctx, l.now.Load(), now))
-			t.Part()
+			rec.Part()
 		}
 	}
 	return errors.Join(errs...)
@@ -174,7 +174,7 @@ func (s *Server) volume(ctx context.Context, name string) (*file.FS, error) {
 	if id = fs.Volume().ID; s.volumes[id] == nil { // otherwise the name has passed to another meanwhile
 		fs.ShowTimesRemotely()
 		s.volumes[id] = fs
-		s.host.Attach(fs)
+		s.records.Attach(fs)
 	}
 	return s.volumes[id], nil
 }
@@ -186,7 +186,7 @@ func (s *Server) Listen(ctx context.Context, ln net.Listener) error { return s.r
 func (s *Server) Close(ctx context.Context) {
 	leaving, cancel := context.WithTimeout(ctx, closeMax)
 	defer cancel()
-	s.host.Close(leaving)
+	s.records.Close(leaving)
 	s.delegating.stop()
 	s.v3.callbacks.close()
 
@@ -201,7 +201,7 @@ func (s *Server) Close(ctx context.Context) {
 	}
 }
 
-func (s *Server) Epoch() uint64 { return s.host.Epoch() }
+func (s *Server) Epoch() uint64 { return s.records.Epoch() }
 
 func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader, results *xdr.Writer) oncrpc.Status {
 	if st := portmap.Match(s.programs(), call, results); st != oncrpc.Success || call.Procedure == procNull {

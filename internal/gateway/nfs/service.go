@@ -50,7 +50,7 @@ type Config struct {
 	// Secret returns the cluster's secrets, which change in a rotation.
 	Secret func() []byte
 	TLS    TLS
-	// Documents is where exports are kept.
+	// Documents stores the configuration records of the exports.
 	Documents ashlar.DocumentStore
 	// Lease is the session in which the gateway holds its lock. It may be nil, and so may Reloader.
 	Lease    Lease
@@ -211,9 +211,9 @@ func (r *service) open(ctx context.Context) error {
 		return err
 	}
 	if r.Local != nil {
-		r.server.host.Local = r.Local
+		r.server.records.Local = r.Local
 	}
-	r.Network.At(ctx, func(_ context.Context, at netip.Addr) { r.server.host.FenceAddress(at) })
+	r.Network.At(ctx, func(_ context.Context, at netip.Addr) { r.server.records.FenceAddress(at) })
 	r.server.v3.off, r.server.tls = !r.Version3, r.TLS
 	r.server.meter, r.server.delegating.disabled = r.Meter, r.NoDelegations
 	if r.Meter != nil {

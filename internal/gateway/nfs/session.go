@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 )
 
@@ -12,10 +12,10 @@ const (
 	// slotsMax is how many calls of a session are carried out at a time.
 	slotsMax = 64
 	// keptMax is the longest answer that a slot keeps, in bytes.
-	keptMax = host.AnswerMax
+	keptMax = clientstate.AnswerMax
 	// sessionsMax is how many sessions a client may have.
 	sessionsMax = 4
-	// messageMin is what calls and answers have to have room for, in bytes.
+	// messageMin is the smallest size limit of calls and replies that a session may have, in bytes.
 	messageMin = 256
 	// callMin is the length of a call of RPC without credentials or arguments.
 	callMin = 40
@@ -23,7 +23,8 @@ const (
 	comparedMax = 1 << 10
 )
 
-// sessionID is the client's id, then a number of its tenant times sessionsMax plus the session's place among the client's.
+// sessionID is the client ID, followed by a number from its client record times sessionsMax plus the session's place
+// among the client's sessions.
 type sessionID struct{ client, number uint64 }
 
 func readSessionID(r *xdr.Reader) sessionID { return sessionID{r.Uint64(), r.Uint64()} }
@@ -36,9 +37,9 @@ func (id sessionID) write(w *xdr.Writer) {
 func (id sessionID) place() uint64 { return id.number % sessionsMax }
 
 // attempt names a call for every gateway.
-func (id sessionID) attempt(slot, seq, sum uint32) host.Attempt {
+func (id sessionID) attempt(slot, seq, sum uint32) clientstate.Attempt {
 	const spread = 0x9e3779b97f4a7c15 // odd: no two numbers become the same
-	return host.Attempt{Slot: uint32(id.place())*slotsMax + slot, Call: id.number*spread ^ uint64(seq)<<32 ^ uint64(sum)}
+	return clientstate.Attempt{Slot: uint32(id.place())*slotsMax + slot, Call: id.number*spread ^ uint64(seq)<<32 ^ uint64(sum)}
 }
 
 // session is what calls of a client belong to. Each has a slot, in which no other is carried out
@@ -46,8 +47,8 @@ func (id sessionID) attempt(slot, seq, sum uint32) host.Attempt {
 type session struct {
 	id     sessionID
 	caller *caller
-	// former says that it is one of an earlier host, of which only calls are answered that have changed something
-	// (RFC 8881, 2.10.6.5). For the rest the client makes another, and keeps all that it has.
+	// former marks a session of an earlier owner. Only its calls that have changed something get a reply (RFC 8881,
+	// 2.10.6.5). For other calls the client creates a new session, and keeps all its state.
 	former bool
 
 	requestMax, answerMax, cachedMax, operationsMax uint32
@@ -67,12 +68,12 @@ type slot struct {
 	change bool // it may have made one
 	sum    uint32
 	answer []byte
-	left   *host.Trace // of a former session: the one call that is answered
+	left   *clientstate.Progress // of a former session: the one call that is answered
 
 	revocations uint64 // that the answer reports
 }
 
-// session returns one of this host, nil if there is none. mu must be held.
+// session returns a session of this gateway, or nil. mu must be held.
 func (x *caller) session(id sessionID) *session {
 	if s := x.sessions[id.place()]; s != nil && s.id == id {
 		return s
@@ -85,17 +86,17 @@ func (c *compound) sessionOf(id sessionID, at, seq, sum uint32) (*session, statu
 	if st := c.admit(c.whose(id.client)); st != ok {
 		return nil, noSession(st)
 	}
-	x := c.tenant.Guest.(*lives).confirmed(id.client)
+	x := c.record.State.(*client4).confirmed(id.client)
 	if x == nil {
 		return nil, errBadSession
 	}
-	c.trace.Attempt = id.attempt(at, seq, sum)
+	c.progress.Attempt = id.attempt(at, seq, sum)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if s := x.session(id); s != nil {
 		return s, ok
 	}
-	if at >= slotsMax || !x.tenant.Inherited(id.number/sessionsMax) {
+	if at >= slotsMax || !x.record.Inherited(id.number/sessionsMax) {
 		return nil, errBadSession
 	}
 	return c.formerSession(x, id, at, seq, sum)
@@ -109,8 +110,8 @@ func noSession(st status) status {
 	return st
 }
 
-// formerSession returns a session of an earlier host if that has done something for the call, with the call's slot as it
-// was left. caller.mu must be held.
+// formerSession returns a session of an earlier owner if that owner has made progress on the call, with the call's slot
+// as it was left. caller.mu must be held.
 func (c *compound) formerSession(x *caller, id sessionID, at, seq, sum uint32) (*session, status) {
 	s := x.former[id.place()]
 	if s == nil || s.id != id {
@@ -121,18 +122,18 @@ func (c *compound) formerSession(x *caller, id sessionID, at, seq, sum uint32) (
 	defer s.mu.Unlock()
 	k := &s.slots[at]
 	if k.left == nil {
-		trace, found := x.tenant.Trace(c.trace.Attempt)
-		if !found && !x.changedBy(trace.Call) {
+		progress, found := x.record.Progress(c.progress.Attempt)
+		if !found && !x.changedBy(progress.Call) {
 			return nil, errBadSession
 		}
-		if *k = (slot{seq: seq, sum: sum, answer: trace.Bytes, left: &trace}); k.answer == nil {
+		if *k = (slot{seq: seq, sum: sum, answer: progress.Bytes, left: &progress}); k.answer == nil {
 			k.seq-- // it goes on from its last step
 		}
 	}
-	if k.left.Attempt != c.trace.Attempt {
+	if k.left.Attempt != c.progress.Attempt {
 		return nil, errBadSession
 	}
-	c.trace.Steps, x.former[id.place()] = slices.Clip(k.left.Steps), s
+	c.progress.Steps, x.former[id.place()] = slices.Clip(k.left.Steps), s
 	return s, ok
 }
 
@@ -239,18 +240,18 @@ func (s *session) answered(x *slot, answer []byte, change bool) {
 	x.busy, x.change = false, change
 }
 
-// answers appends what the next host is to answer if calls are sent again.
-func (s *session) answers(list []host.Answer) []host.Answer {
+// answers appends the replies that the next owner must send if calls are repeated.
+func (s *session) answers(list []clientstate.Answer) []clientstate.Answer {
 	for at, x := range s.slots {
 		if x.change && len(x.answer) > 0 {
-			list = append(list, host.Answer{Attempt: s.id.attempt(uint32(at), x.seq, x.sum), Bytes: x.answer})
+			list = append(list, clientstate.Answer{Attempt: s.id.attempt(uint32(at), x.seq, x.sum), Bytes: x.answer})
 		}
 	}
 	return list
 }
 
-// room returns how long the answer to the call in a slot may be, in bytes.
-func (s *session) room(x *slot) int {
+// replyMax returns the maximum size of the reply to the call in a slot, in bytes.
+func (s *session) replyMax(x *slot) int {
 	if x.keep {
 		return int(min(s.answerMax, s.cachedMax))
 	}

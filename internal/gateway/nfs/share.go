@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -18,7 +18,7 @@ import (
 // opened is a file that an owner has open.
 type opened struct {
 	ino   ashlar.Inode
-	owner uint64 // by host.Owner
+	owner uint64 // by clientstate.Owner
 }
 
 // vague is as much of it as a state id tells.
@@ -57,7 +57,7 @@ func (x *caller) sharingOf(o *open) sharing {
 // addOpen adds the current file, not yet open and with its mu held; nil if there are too many. caller.mu must be held.
 func (c *compound) addOpen(owner, number uint64) *open {
 	x := c.session.caller
-	if !c.s.roomFor(len(x.states), statesMax) {
+	if !c.s.mayAdd(len(x.states), statesMax) {
 		return nil
 	}
 	o := &open{number: number, key: opened{c.cur.ino, owner}, below: c.cur.export.origin(), from: c.call.Conn.Remote}
@@ -75,14 +75,14 @@ func (x *caller) removeOpen(o *open) {
 	if x.opens[o.key] == o {
 		delete(x.opens, o.key)
 	}
-	if o.seq > 0 && x.tenant.Inherited(o.number>>accessBits) && len(x.closed) < statesMax {
+	if o.seq > 0 && x.record.Inherited(o.number>>accessBits) && len(x.closed) < statesMax {
 		x.closed[o.number] = true
 	}
 }
 
 // openOf returns how an owner has the current file open, with its mu held; if not at all, addOpen's.
 func (c *compound) openOf(owner []byte, access wire.Share) *open {
-	x, key := c.session.caller, opened{c.cur.ino, host.Owner(owner)}
+	x, key := c.session.caller, opened{c.cur.ino, clientstate.Owner(owner)}
 	for {
 		x.mu.Lock()
 		o := x.opens[key]
@@ -90,7 +90,7 @@ func (c *compound) openOf(owner []byte, access wire.Share) *open {
 			o = x.opens[key.vague()]
 		}
 		if o == nil {
-			o = c.addOpen(key.owner, x.tenant.Number()<<accessBits|uint64(access))
+			o = c.addOpen(key.owner, x.record.Number()<<accessBits|uint64(access))
 			x.mu.Unlock()
 			return o
 		}
@@ -102,9 +102,11 @@ func (c *compound) openOf(owner []byte, access wire.Share) *open {
 	}
 }
 
-// redoes tells whether the call is sent again, and an earlier host has changed an open for it. Linux waits 5 s for a
-// change of which it has not heard (fs/nfs/nfs4proc.c, nfs_set_open_stateid_locked).
-func (c *compound) redoes(o *open) bool { return c.session.former && o.seq > 0 && o.by == c.trace.Call }
+// redoes reports whether the call is a retry for which an earlier owner has changed an open. Linux waits 5 s for a
+// change that it has not seen (fs/nfs/nfs4proc.c, nfs_set_open_stateid_locked).
+func (c *compound) redoes(o *open) bool {
+	return c.session.former && o.seq > 0 && o.by == c.progress.Call
+}
 
 // changedBy tells whether a call has changed any. mu must be held.
 func (x *caller) changedBy(call uint64) bool {
@@ -121,9 +123,9 @@ func (c *compound) share(o *open, how sharing) status {
 	x := c.session.caller
 	var err error
 	if o.seq == 0 && !c.session.former { // otherwise what was made for the call may be gone
-		err = x.tenant.Open(c.ctx, c.cur.export.fs, o.note(how))
+		err = x.record.Open(c.ctx, c.cur.export.fs, o.note(how))
 	} else {
-		err = x.tenant.Put(c.ctx, o.note(how))
+		err = x.record.Put(c.ctx, o.note(how))
 	}
 	if err != nil && o.seq == 0 {
 		x.removeOpen(o)
@@ -141,7 +143,7 @@ func (c *compound) share(o *open, how sharing) status {
 
 // reshare is share for an operation that tells the client of it.
 func (c *compound) reshare(o *open, access, deny wire.Share) status {
-	return c.share(o, sharing{following(o.seq), access, deny, c.trace.Call})
+	return c.share(o, sharing{following(o.seq), access, deny, c.progress.Call})
 }
 
 // reopen opens the current file again if a state id is of an open that was not noted.
@@ -226,7 +228,7 @@ func (c *compound) close() status {
 	}
 	x := c.session.caller
 	x.mu.Lock()
-	unnoted := x.unnoted(id, c.cur.ino) // or its last host has closed it, and could not say so
+	unnoted := x.unnoted(id, c.cur.ino) // or the previous owner has closed it, and could not reply
 	x.mu.Unlock()
 	if !unnoted {
 		o, st := c.takeOpen(id)
@@ -238,7 +240,7 @@ func (c *compound) close() status {
 		if err != nil {
 			return c.statusOf(err)
 		}
-		x.tenant.Release(c.ctx, c.cur.ino)
+		x.record.Release(c.ctx, c.cur.ino)
 	}
 	c.writeStateID(stateID{seq: ^uint32(0)})
 	c.curState = stateID{}
@@ -252,7 +254,7 @@ func (x *caller) close(ctx context.Context, o *open) (err error) {
 	}
 	defer func() {
 		if x.removeOpen(o); err != nil {
-			x.tenant.Abandon()
+			x.record.Abandon()
 		}
 	}()
 	x.mu.Lock()
@@ -265,5 +267,5 @@ func (x *caller) close(ctx context.Context, o *open) (err error) {
 			return err
 		}
 	}
-	return x.tenant.Close(ctx, wire.Note{Key: o.number, Inode: o.key.ino, Deny: o.deny})
+	return x.record.Close(ctx, wire.Note{Key: o.number, Inode: o.key.ino, Deny: o.deny})
 }

@@ -23,7 +23,7 @@ func (c *request) space(n *node) (space, status) {
 	return s, c.statusOf(err)
 }
 
-// spaceAge is how old that may be which is told beside the attributes of a file.
+// spaceAge is the maximum age of the space figures that are returned with the attributes of a file.
 const spaceAge = time.Second
 
 // recentSpace is the space that an export's clients were last told so.
@@ -33,9 +33,9 @@ type recentSpace struct {
 	at      time.Time
 }
 
-// spaceBeside is space for who does not ask for that alone, as df does: macOS asks for it with every look at a
-// file (NFS4_DEFAULT_ATTRIBUTES), and it takes a call of the leader.
-func (c *request) spaceBeside(n *node, a *ashlar.Attr) (space, status) {
+// cachedSpace is like space for a request that also asks for other attributes, unlike df. macOS asks for the space with
+// every GETATTR (NFS4_DEFAULT_ATTRIBUTES), and fresh figures cost a request to the leader.
+func (c *request) cachedSpace(n *node, a *ashlar.Attr) (space, status) {
 	if r := n.export.space.Load(); r != nil && r.project == a.Project && time.Since(r.at) < spaceAge {
 		return r.space, ok
 	}

@@ -95,18 +95,18 @@ func (x *caller) find(id stateID) (state, status) {
 		return s, errDelegRevoked
 	case id.seq != 0 && id.seq < now.seq:
 		return nil, errOldStateID
-	case id.seq > now.seq && isLock && x.tenant.Inherited(id.number>>accessBits):
-		l.seq = id.seq // how often earlier hosts changed it is not noted
+	case id.seq > now.seq && isLock && x.record.Inherited(id.number>>accessBits):
+		l.seq = id.seq // the changes by earlier owners are not recorded
 	case id.seq > now.seq:
 		return nil, errBadStateID
 	}
 	return s, ok
 }
 
-// unnoted tells whether a state id is of an open of a file that an earlier host made, and that is not in the notes.
-// caller.mu must be held.
+// unnoted reports whether a state ID belongs to an open of a file that an earlier owner made and did not store in the
+// notes. caller.mu must be held.
 func (x *caller) unnoted(id stateID, ino ashlar.Inode) bool {
-	return x.states[id.number] == nil && !x.closed[id.number] && id.access() != 0 && x.tenant.Inherited(id.number>>accessBits) &&
+	return x.states[id.number] == nil && !x.closed[id.number] && id.access() != 0 && x.record.Inherited(id.number>>accessBits) &&
 		x.stateID(opened{ino, id.owner()}, id.number, id.seq) == id
 }
 
@@ -124,7 +124,7 @@ func (c *compound) stateOf(id stateID) (*open, *locking, status) {
 		return nil, nil, errNoFileHandle
 	}
 	x := c.session.caller
-	if id = c.actual(id); x.tenant.Inherited(id.number >> accessBits) {
+	if id = c.actual(id); x.record.Inherited(id.number >> accessBits) {
 		if st := c.reopen(id); st != ok {
 			return nil, nil, st
 		}
@@ -210,7 +210,7 @@ func (c *compound) freeStateID() status {
 		return errLocksHeld
 	}
 	defer l.mu.Unlock()
-	held, err := x.tenant.Holds(c.ctx, l.open.key.ino, l.owner)
+	held, err := x.record.Holds(c.ctx, l.open.key.ino, l.owner)
 	switch {
 	case err != nil:
 		return c.statusOf(err)

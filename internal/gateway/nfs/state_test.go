@@ -27,8 +27,8 @@ func (s *setting) wantUnlocked(name string) {
 	}
 }
 
-// tenants returns what the masters know of clients.
-func (s *setting) tenants() []wire.TenantStatus {
+// records returns the masters' client records.
+func (s *setting) records() []wire.TenantStatus {
 	s.t.Helper()
 	var r wire.TenantList
 	if err := s.here.Do(s.t.Context(), superuser, &wire.ListTenants{Count: true}, &r); err != nil {
@@ -59,7 +59,7 @@ func TestAFileThatIsAlwaysOpenTakesNoMore(t *testing.T) {
 	for range 5 {
 		id, _ = p.open(dir, "f", "o")
 	}
-	if n := s.tenants()[0].Opens; n != 1 {
+	if n := s.records()[0].Opens; n != 1 {
 		t.Errorf("it has %d notes", n)
 	}
 	p.do(putFH(f), writeOp(id, 0, fileSync, "data")).want(22, ok).want(38, ok)
@@ -93,7 +93,7 @@ func TestAFileThatStaysOpenIsNoted(t *testing.T) {
 	p := s.client("one", 0)
 	id, f := p.open(p.at(), "f", "o")
 	written := p.on(f, writeOp(id, 0, unstable, "data"), ok).Fixed(16)[8:]
-	s.eventually("it is noted, and its handle closed", func() bool { return s.tenants()[0].Opens == 1 && !s.here.fs.IsOpen(s.here.c.Inode("f")) })
+	s.eventually("it is noted, and its handle closed", func() bool { return s.records()[0].Opens == 1 && !s.here.fs.IsOpen(s.here.c.Inode("f")) })
 	if string(p.on(f, commitOp, ok).Fixed(8)) != string(written) {
 		t.Error("the client is to write again what is not lost")
 	}

@@ -162,13 +162,13 @@ func (c *call3) answer(p *procedure3) status {
 	if st == errWrongSec && c.mounts() {
 		st = ok
 	}
-	if st == ok && c.cur.above != nil && c.stranger() {
+	if st == ok && c.cur.above != nil && c.hasNoExports() {
 		st = errAccess
 	}
 	if st == ok {
 		st = c.asVisitor(func(v *visitor) status {
 			if p.effect == changes {
-				return c.traced(v, c.id, do)
+				return c.resumable(v, c.id, do)
 			}
 			return do()
 		})

@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
-// NFSACL carries POSIX access control lists beside NFS 3. No RFC has it: it is as Linux speaks it
+// NFSACL is a side protocol of NFS 3 for POSIX access control lists. It has no RFC, so this follows Linux
 // (fs/nfs_common/nfsacl.c).
 var aclProcedures = []procedure3{
 	1: {(*call3).getACLs, (*call3).unchanged, reads},

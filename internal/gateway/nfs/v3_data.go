@@ -18,7 +18,7 @@ func (c *call3) file(write bool) (h *file.Handle, done func(), st status) {
 
 func (c *call3) read() status {
 	off, n := c.r.Uint64(), int(min(c.r.Uint32(), c.ioMax()))
-	if !c.call.Room(c.ctx, n) {
+	if !c.call.Reserve(c.ctx, n) {
 		return errDelay
 	}
 	h, done, st := c.file(false)

@@ -72,7 +72,7 @@ func (c *call3) readDir(plus bool) status {
 	if st = c.valid(st); st != ok {
 		return st
 	}
-	if !c.call.Room(c.ctx, most) {
+	if !c.call.Reserve(c.ctx, most) {
 		return errDelay
 	}
 	searchable := plus && c.may(&dir, mayExec, false) == ok
@@ -80,7 +80,7 @@ func (c *call3) readDir(plus bool) status {
 	c.unchanged()
 	c.w.Fixed(make([]byte, verifierBytes))
 	first, full := c.w.Len(), false
-	// add writes an entry if there is room for it, with the two numbers that end the list.
+	// add writes an entry if it fits together with the two numbers that end the list.
 	add := func(cookie uint64, name string, n *node, a *ashlar.Attr) status {
 		at := c.w.Len()
 		c.w.Bool(true)

@@ -93,7 +93,7 @@ func (c *request) single(id callID, keep bool, do func() status) oncrpc.Status {
 			st := do()
 			r.status = c.outcome()
 			r.results = bytes.Clone(c.w.Bytes()[start:])
-			c.s.v3.replies.end(r, c.call.Conn.Remote.Addr(), keep && r.status == oncrpc.Success && st != errDelay && !c.stranger())
+			c.s.v3.replies.end(r, c.call.Conn.Remote.Addr(), keep && r.status == oncrpc.Success && st != errDelay && !c.hasNoExports())
 			return r.status
 		}
 		select {

@@ -84,8 +84,8 @@ func (s *Server) serveConn(ctx context.Context, raw net.Conn, slot *socket.Slot,
 	}
 }
 
-// admit protects the connection from being closed to make room for new ones. It reports false at
-// the connection limit. Anonymous clients get only a part of the connections.
+// admit protects the connection from eviction by new connections. It reports false at the connection limit. Anonymous
+// clients get only a part of the connections.
 func (c *conn) admit(anonymous bool) bool {
 	if c.admitted {
 		return true

@@ -100,7 +100,7 @@ func (h *head) findDirs(shares []admin.Share) error {
 		return nil, lacks
 	}):
 		return r.Err
-	case <-time.After(probeEvery): // a mount waits for the masters, and a head does not
+	case <-time.After(probeEvery): // a mount waits for the masters, but the instance must not
 		return nil
 	}
 }
@@ -202,7 +202,7 @@ func (h *head) writeNodes(nodes []netip.Addr) error {
 	return h.write(ctdbDir+"/nodes", b.String(), 0o600)
 }
 
-// applyNodes tells a running CTDB of new nodes. That fails until all heads have written the same list.
+// applyNodes tells a running CTDB about new nodes. That fails until all SMB gateways have written the same list.
 func (h *head) applyNodes(ctx context.Context) error {
 	nodes := h.wanted.Load().Nodes
 	if len(nodes) == h.nodes {

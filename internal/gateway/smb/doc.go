@@ -5,12 +5,12 @@
 //	head        one life of ctdbd, smbd, winbindd and a mount of each shared volume
 //	child       one of those processes
 //
-// CTDB only carries Samba's databases from head to head: who has what open. Its cluster lock is
-// a named lock, and floating addresses are package address's, which Service.State tells when to leave.
+// CTDB only shares Samba's databases of open files between the SMB gateways. Its cluster lock is a named lock. Package
+// address manages the floating addresses, and Service.State tells it when they must leave.
 //
-// A head ends as a whole: when a child ends or stays silent, and when the gateway has lost its session, for
-// then other heads may have forgotten what is open here.
+// An instance of Samba and CTDB ends as a whole. It ends when a child exits or stops responding. It also ends when the
+// gateway's session expires, because other gateways may then have forgotten the files that are open here.
 //
-// What survives a crash is in documents, but for Samba's persistent databases, of which each head has a
-// copy in its data directory: the password of the server in a domain is there.
+// The state that survives a crash is in configuration records, except for Samba's persistent databases. Each SMB
+// gateway has a copy of those in its data directory, including the server's password in a domain.
 package smb

@@ -17,7 +17,7 @@ import (
 // Administrator is who may add computers to a domain.
 type Administrator struct{ User, Password string }
 
-// Here tells whether this process can act for the head of a cluster, as Join and Leave do.
+// Here reports whether this process can act for a cluster's SMB gateway on this machine, as Join and Leave do.
 func Here(cluster ashlar.ClusterID) error {
 	if own, err := client.LoadConfig(clientFile); err != nil || own.Cluster != cluster {
 		return ashlar.E("domain", ashlar.Invalid, "", errors.New("run this command as root on a gateway that serves SMB; `ashlar smb status` lists those gateways"))
@@ -25,8 +25,8 @@ func Here(cluster ashlar.ClusterID) error {
 	return installed(true)
 }
 
-// Join gives a server an account in its realm, and returns the domain's short name. CTDB takes the account's
-// password to all heads. The DNS is left alone: it would be told the addresses of this machine.
+// Join creates an account for a server in its realm, and returns the domain's short name. CTDB copies the account's
+// password to all SMB gateways. Join does not update the DNS, which would get the addresses of this machine.
 func Join(ctx context.Context, server admin.SMBServer, by Administrator) (workgroup string, err error) {
 	out, err := by.ads(ctx, server, "workgroup")
 	_, after, found := strings.Cut(out, "Workgroup: ")
@@ -47,7 +47,7 @@ func Leave(ctx context.Context, server admin.SMBServer, by Administrator) error 
 	return err
 }
 
-// ads runs net(8) with the head's configuration, as another server.
+// ads runs net(8) with the gateway's configuration, as another server.
 func (a Administrator) ads(ctx context.Context, server admin.SMBServer, args ...string) (string, error) {
 	conf := fmt.Sprintf("%s.%d", confFile, os.Getpid())
 	if err := os.WriteFile(conf, []byte("[global]\ninclude = "+confFile+"\n"+identity(server)), 0o600); err != nil {

@@ -97,12 +97,12 @@ func (g *guesses) count(addr netip.Addr) time.Duration {
 		g.log.Warn("cannot rate-limit failed SMB logins from an address", "err", err)
 	}
 	if o.lift == nil {
-		o.lift = time.AfterFunc(bar, func() { _ = os.Remove(file) }) // or the next head has
+		o.lift = time.AfterFunc(bar, func() { _ = os.Remove(file) }) // or the next instance has removed it
 	}
 	return bar
 }
 
-// makeRoom forgets the address that has been quiet longest, if there are too many. mu must be held.
+// evict forgets the address that has been idle longest, if there are too many. mu must be held.
 func (g *guesses) makeRoom() {
 	if len(g.by) < guessersMax {
 		return

@@ -30,14 +30,14 @@ const (
 	// probeEvery is how often children are asked, and silentMax how long they may fail until they are ended.
 	probeEvery = time.Second
 	silentMax  = 10 * time.Second
-	// applyEvery is how often it is looked at what no document tells: accounts, volumes, extraName.
+	// applyEvery is how often the inputs outside configuration records are checked: accounts, volumes and extraName.
 	applyEvery = 5 * time.Second
 )
 
-// errOutdated ends a head that was started for something else than is wanted now.
+// errOutdated ends an instance that was started with an outdated configuration.
 var errOutdated = errors.New("the SMB configuration has changed")
 
-// head is one life of Samba at a gateway. One goroutine uses it.
+// instance is one run of Samba, CTDB and their mounts at a gateway. One goroutine uses it.
 type head struct {
 	*Service
 	session  ashlar.SessionID
@@ -118,7 +118,7 @@ func (h *head) run(ctx context.Context) (err error) {
 	return h.watch(ctx)
 }
 
-// setSID is patient: it waits for CTDB's recoveries, and a head that gave up would cause the next for the others.
+// setSID waits for CTDB's recoveries. An instance that gave up would cause another recovery for the other gateways.
 func (h *head) setSID(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startMax)
 	defer cancel()
@@ -192,7 +192,7 @@ func (h *head) startSamba(ctx context.Context, name string, answers func(context
 		name, "--foreground", "--no-process-group", "--debug-stdout", "--configfile="+confFile)
 }
 
-// over returns why the head has to end, nil if it has not.
+// over returns the reason why the instance must end, or nil.
 func (h *head) over() (err error) {
 	wanted := h.wanted.Load()
 	now := wanted.Server
@@ -279,7 +279,7 @@ func (h *head) stop() {
 	mounts.Wait()
 	if h.claim != nil {
 		for name := range h.files {
-			_ = os.Remove(name) // or the next head replaces it
+			_ = os.Remove(name) // or the next instance replaces it
 		}
 		_ = h.claim.Close() // nothing was written
 	}

@@ -22,8 +22,9 @@ type mount struct {
 	asking singleflight.Group
 }
 
-// mountVolume returns when a volume is mounted. Its name is the same at all heads, as fileid needs it. With
-// namesync and closesync what a client takes for saved outlives the head. (Samba's module commit hides errors.)
+// mountVolume returns when a volume is mounted. The mount has the same name at all gateways, as fileid requires. With
+// namesync and closesync, data that a client considers saved survives a failure of the gateway. (Samba's module commit
+// hides errors.)
 func mountVolume(ctx context.Context, volume string) (*mount, error) {
 	m := &mount{dir: filepath.Join(volumesDir, volume), view: filepath.Join(viewsDir, volume)}
 	detach(m.view)

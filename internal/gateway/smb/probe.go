@@ -38,7 +38,7 @@ func await(ctx context.Context, hopeless func() error, answers func(context.Cont
 	}
 }
 
-// errHangs ends a head at once: other heads wait for what its ctdbd holds.
+// errHangs ends an instance at once, because other gateways wait for the records that its ctdbd holds.
 var errHangs = errors.New("ctdbd is not responding")
 
 // ctdbAnswers tells whether this node takes part in CTDB's cluster.

@@ -99,7 +99,7 @@ func (s *Service) enabled() bool {
 	return s.wanted.Load().Server.Enabled
 }
 
-// run has one head follow the other.
+// run runs one instance after the other.
 func (s *Service) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var again <-chan time.Time
@@ -126,7 +126,7 @@ func (s *Service) run(ctx context.Context) {
 	}
 }
 
-// follow reads the documents whenever they have changed.
+// follow reads the configuration records whenever they change.
 func (s *Service) follow(ctx context.Context) {
 	for ctx.Err() == nil {
 		all, err := admin.ReadSMB(ctx, s.cluster)
@@ -149,7 +149,7 @@ func (s *Service) backOff(ctx context.Context, err error) {
 	clock.Sleep(ctx, clock.Real, againAfter)
 }
 
-// say notes how the head fares.
+// say records the status of the instance.
 func (s *Service) say(h state.SMBHead, problem error) {
 	if h.Gateway = s.node.Name; problem != nil && !errors.Is(problem, errOutdated) {
 		h.Problem = fmt.Sprintf("%.*s", problemMax, strings.ReplaceAll(problem.Error(), "\n", "; "))
@@ -160,7 +160,7 @@ func (s *Service) say(h state.SMBHead, problem error) {
 	}
 }
 
-// speak tells the cluster, for which a head does not wait.
+// speak publishes the status to the cluster, so that the instance need not wait for the masters.
 func (s *Service) speak(ctx context.Context) {
 	for ctx.Err() == nil {
 		select {

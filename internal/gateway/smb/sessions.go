@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// session is a login at any head.
+// session is a login at any SMB gateway.
 type session struct {
 	process string // as smbcontrol(1) takes it
 	uid     string

@@ -16,17 +16,16 @@ import (
 // smbd starts a process for each connection, before it knows who is there.
 const (
 	port = 445
-	// strangersMax is how many connections stay by which nobody has logged in, and strangersEvery
-	// how often they are counted.
+	// unauthenticatedMax limits the connections without a login. unauthenticatedEvery is how often they are counted.
 	strangersMax   = 256
 	strangersEvery = time.Second
-	// When a head is lost all its clients come at once, and wait for CTDB. So patientWith
-	// connections of each address may take patientFor counts to log in, however many there are.
+	// When a gateway fails, all its clients arrive at once and wait for CTDB. So patientWith connections of each
+	// address may take patientFor counts to log in, regardless of the total.
 	patientWith = 4
 	patientFor  = 30
 )
 
-// strangers has those connections make room: the oldest of the address that has most.
+// unauthenticated evicts excess connections without a login, starting with the oldest of the address that has most.
 type strangers struct {
 	// sessions returns the clients' ends of all by which somebody has logged in.
 	sessions func(context.Context) (map[netip.AddrPort]bool, error)
@@ -36,7 +35,7 @@ type strangers struct {
 // admitted marks a connection by which somebody has logged in.
 const admitted = -1
 
-// watchStrangers makes room until ctx ends.
+// watchUnauthenticated evicts connections until ctx ends.
 func (s *Service) watchStrangers(ctx context.Context) {
 	all := &strangers{sessions: s.loggedIn}
 	tick := time.NewTicker(strangersEvery)
@@ -55,7 +54,7 @@ func (s *Service) watchStrangers(ctx context.Context) {
 	}
 }
 
-// makeRoom returns how many connections it has ended.
+// evict returns how many connections it has closed.
 func (s *strangers) makeRoom(ctx context.Context) (n int, err error) {
 	now, err := diag.Connections(func(local netip.AddrPort) bool { return local.Port() == port })
 	if err != nil {
@@ -107,8 +106,8 @@ func (s *strangers) tooMany(ctx context.Context, now []diag.Conn) ([]diag.Conn, 
 	return waiting[:min(over, len(waiting))], nil
 }
 
-// loggedIn is strangers.sessions. Anybody can have a session without a name, as the user nobody: that counts
-// only where guests are let in.
+// loggedIn is unauthenticated.sessions. Any client can open an anonymous session, as the user nobody, so such a session
+// counts only if guests are allowed.
 func (s *Service) loggedIn(ctx context.Context) (map[netip.AddrPort]bool, error) {
 	all, err := sessions(ctx)
 	nameless := "65534"

@@ -82,7 +82,7 @@ func (h *head) logOut(ctx context.Context, users []admin.SMBUser) error {
 		}
 		for _, s := range all {
 			if s.uid == strconv.Itoa(int(uid)) {
-				_, _ = tool(ctx, "smbcontrol", "-s", confFile, "--", s.process, "shutdown") // or another head has ended it
+				_, _ = tool(ctx, "smbcontrol", "-s", confFile, "--", s.process, "shutdown") // or another gateway has ended it
 			}
 		}
 		delete(h.admitted, name)

@@ -124,8 +124,8 @@ func (s *Service) standAlone(ctx context.Context, answers bool, err error) {
 	s.post(ctx, d)
 }
 
-// yields tells whether another node says that there is no leader: one that has, or the first by name
-// of the couriers that are about to.
+// yields reports whether another node announces that there is no leader. That is a node that has already done so, or
+// the first by name of the relays that are about to.
 func (s *Service) yields(ctx context.Context) bool {
 	if s.knows(wire.RiskNoLeader).Done {
 		return false

@@ -19,7 +19,8 @@ const (
 	bundlePrefix = "alert-ca/" // followed by the receiver's name, a slash and a digit
 	// inlineMax is the most bytes of certificates in a receiver's own record.
 	inlineMax = 16 << 10
-	// authoritiesMax is the most bytes of certificates of one receiver. It leaves room in a commit and in wire.DeliverAlert.
+	// authoritiesMax limits the bytes of certificates of one receiver, so that they fit into a commit and into
+	// wire.DeliverAlert.
 	authoritiesMax = 6 * pieceMax
 )
 

@@ -25,7 +25,7 @@ func (l level) String() string {
 	return "warning"
 }
 
-// urgent are the kinds that are critical though no copy is at risk by them.
+// urgent are the kinds that are critical although they put no replica at risk.
 var urgent = []string{wire.RiskDiskFailed, wire.RiskDiskSMART, wire.RiskBlocksLost, wire.RiskAddressHomeless, wire.RiskGatewaysNone}
 
 func levelOf(p wire.Risk) level {

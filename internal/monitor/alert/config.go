@@ -13,7 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// The documents that administrators write.
+// The configuration records that administrators write.
 const (
 	configPrefix   = "alert/"
 	settingsName   = "alert/settings"
@@ -28,7 +28,7 @@ const (
 	spanMax Seconds = 366 * 24 * 3600
 )
 
-// Seconds is a length of time as documents have it.
+// Seconds is a duration as configuration records store it.
 type Seconds int64
 
 // Duration returns s as package time has it.
@@ -74,7 +74,7 @@ const All = "all"
 
 // Silence keeps something from being told for a time.
 type Silence struct {
-	ID   uint64  `json:"-"`    // the version of its document
+	ID   uint64  `json:"-"`    // the version of its record
 	What string  `json:"what"` // a kind of problem, a node, or All
 	For  Seconds `json:"seconds"`
 }
@@ -97,8 +97,8 @@ func ReadConfig(ctx context.Context, from ashlar.DocumentReader) (*Config, error
 	return configOf(docs), nil
 }
 
-// configOf reads what can be read: one bad document must not end all alerts. A receiver that is
-// bad is there by its name, and fails.
+// configOf decodes as many records as it can, because one corrupt record must not stop all alerts. A corrupt receiver
+// is listed by its name, and fails.
 func configOf(docs []ashlar.Document) *Config {
 	c := &Config{Settings: Defaults, docs: docs}
 	for _, d := range docs {
@@ -133,12 +133,12 @@ func (c *Config) has(receiver uint64) bool {
 	return slices.ContainsFunc(c.Receivers, func(r Receiver) bool { return r.ID == receiver })
 }
 
-// Writer changes documents: a client.Client.
+// Writer changes configuration records. A client.Client is one.
 type Writer interface {
 	PutDocuments(ctx context.Context, docs ...ashlar.Document) error
 }
 
-// Store reads and changes documents.
+// Store reads and changes configuration records.
 type Store interface {
 	ashlar.DocumentReader
 	Writer
@@ -151,7 +151,7 @@ func versionOf(docs []ashlar.Document, name string) uint64 {
 	return 0
 }
 
-// put writes a document, or with nil deletes it, unless it was changed since c was read.
+// put writes a record, or deletes it if v is nil, unless the record has changed since c was read.
 func (c *Config) put(ctx context.Context, w Writer, name string, v any) error {
 	d := ashlar.Document{Name: name, Version: versionOf(c.docs, name)}
 	if v != nil {
@@ -166,7 +166,7 @@ func encode(v any) []byte {
 	return b
 }
 
-// Add stores a new receiver, with its credentials sealed under the cluster's secret.
+// Add stores a new receiver, with its credentials encrypted under the cluster's secret.
 func (c *Config) Add(ctx context.Context, s Store, secret []byte, r *Receiver, cred Credentials) error {
 	if _, err := c.Receiver(r.Name); err != nil {
 		return c.Put(ctx, s, secret, r, cred)

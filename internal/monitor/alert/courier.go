@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// CouriersMax is how many nodes try to deliver a message.
+	// RelaysMax is how many nodes try to deliver a message.
 	CouriersMax = 8
 	// sendMax is how long a webhook or program may take.
 	sendMax = 30 * time.Second
@@ -32,13 +32,13 @@ const (
 // dialer gives up early: another node may have a way.
 var dialer = net.Dialer{Timeout: 10 * time.Second}
 
-// Courier is a node that may carry messages.
+// Relay is a node that can deliver messages.
 type Courier struct {
 	Name string `json:"name"`
 	Addr string `json:"addr"`
 }
 
-// parcel is the JSON of wire.DeliverAlert.
+// payload is the JSON of wire.DeliverAlert.
 type parcel struct {
 	Receiver Receiver `json:"receiver"`
 	Message  Message  `json:"message"`
@@ -156,14 +156,14 @@ func (n *Node) runProgram(ctx context.Context, name string, m *Message) error {
 	return nil
 }
 
-// answer is what a courier knows of a message.
+// answer is a relay's state of a message.
 type answer struct {
 	Courier
 	wire.AlertDelivery
 	err error
 }
 
-// canvass asks all couriers at once.
+// canvass asks all relays concurrently.
 func canvass(ctx context.Context, c state.Asker, couriers []Courier, id string) []answer {
 	ctx, cancel := context.WithTimeout(ctx, askMax)
 	defer cancel()
@@ -186,8 +186,8 @@ type Result struct {
 	Problem   string `json:"problem,omitempty"`
 }
 
-// dispatch has one courier after the other try, beginning with one that has the message already. One that
-// does not answer is not given it: it would deliver it when it wakes up.
+// dispatch tries one relay after the other, starting with one that already has the message. It skips a relay that does
+// not respond, because that relay would deliver the message when it recovers.
 func dispatch(ctx context.Context, c state.Asker, couriers []Courier, p *parcel) Result {
 	all := canvass(ctx, c, couriers, p.Message.ID)
 	if i := slices.IndexFunc(all, func(a answer) bool { return a.err == nil && (a.Done || a.UnderWay) }); i > 0 {
@@ -210,7 +210,7 @@ func dispatch(ctx context.Context, c state.Asker, couriers []Courier, p *parcel)
 	return cmp.Or(failed, silent)
 }
 
-// handOver gives a message to a courier, and waits for as long as that courier is delivering it.
+// handOver gives a message to a relay, and waits while that relay is delivering it.
 func handOver(ctx context.Context, c state.Asker, to Courier, p *parcel) answer {
 	for {
 		a := answer{Courier: to}

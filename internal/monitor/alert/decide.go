@@ -14,7 +14,7 @@ const (
 	flapWindow = time.Hour
 	// pastMax is how many alerts are remembered that are over, in case they flap.
 	pastMax = 64
-	// waitingMax is how many messages wait for a receiver. The oldest make room.
+	// waitingMax is how many messages wait for a receiver. Beyond that, the oldest are dropped.
 	waitingMax = 32
 )
 
@@ -26,7 +26,7 @@ type Look struct {
 	Partial bool
 	// Owners has the gateway of each floating address, "" for none.
 	Owners map[string]string
-	// Couriers are nodes that may carry messages: the same whoever leads.
+	// Relays are the nodes that can deliver messages. The list does not depend on the leader.
 	Couriers []Courier
 }
 
@@ -379,8 +379,8 @@ func (s *alertState) sweep(set *Settings) {
 	}
 }
 
-// dirty tells whether the state is to be stored. The time since it last was is lost when another takes
-// over, so that is kept short beside whatever is waited for. A healthy cluster stores nothing.
+// dirty reports whether the state must be stored. The time since the last store is lost when another node takes over,
+// so it is kept short compared with the pending delays. A healthy cluster stores nothing.
 func (s *alertState) dirty(set *Settings) bool {
 	const rarely = 10 * time.Minute
 	unstored := s.Clock - s.stored

@@ -23,7 +23,7 @@ const (
 	Heartbeat = "heartbeat" // is told nothing but that alerts work
 )
 
-// ProgramsDir has the programs that may be receivers. It is beside a node's configuration.
+// ProgramsDir has the programs that may be receivers. It is in the directory of a node's configuration.
 const ProgramsDir = "alert.d"
 
 // CredentialMax is the most bytes of a URL, password or token.
@@ -31,7 +31,7 @@ const CredentialMax = 4096
 
 // Receiver is where messages go.
 type Receiver struct {
-	ID   uint64 `json:"-"` // the version of its document
+	ID   uint64 `json:"-"` // the version of its record
 	Name string `json:"name"`
 	Kind string `json:"kind"`
 	// Critical: it is told no warnings. Moves: it is told of floating addresses that move, even if nothing is wrong.
@@ -44,7 +44,7 @@ type Receiver struct {
 	Authorities string `json:"authorities,omitempty"`
 	// Bundle is set if Authorities is stored below bundlePrefix.
 	Bundle bool `json:"ca_bundle,omitempty"`
-	// Sealed is Credentials in JSON, encrypted and bound to Server.
+	// Encrypted is Credentials in JSON, encrypted and bound to Server.
 	Sealed []byte `json:"sealed,omitempty"`
 
 	To    []string `json:"to,omitempty"`
@@ -106,7 +106,7 @@ func (r *Receiver) check() error {
 	return nil
 }
 
-// Prepare validates and normalizes r, and seals its credentials under the cluster's secret.
+// Prepare validates and normalizes r, and encrypts its credentials under the cluster's secret.
 func (r *Receiver) Prepare(secret []byte, cred Credentials) (err error) {
 	if r.Authorities, err = certificatesOf(r.Authorities); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (r *Receiver) Prepare(secret []byte, cred Credentials) (err error) {
 	return r.seal(secret, cred)
 }
 
-// seal checks r, and gives it its credentials. No error shows them.
+// encrypt checks r, and stores its encrypted credentials. No error shows them.
 func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
 	if max(len(cred.URL), len(cred.Password)) > CredentialMax || strings.ContainsFunc(cred.URL+cred.Password, unicode.IsControl) {
 		return fmt.Errorf("a URL, password or token must be one line of at most %d bytes", CredentialMax)

@@ -39,7 +39,7 @@ type Node struct {
 	Cluster    Cluster
 	ClusterID  string
 	Secret     func() []byte    // returns the cluster's secrets
-	ConfigFile string           // ProgramsDir is beside it; "" if there is none
+	ConfigFile string           // ProgramsDir is in its directory; "" if there is none
 	File       string           // has what the node needs without a leader
 	Wall       func() time.Time // only shown
 	Logger     *slog.Logger
@@ -250,7 +250,7 @@ func (s *Service) unblock(d *desk, r *Receiver) {
 	*l = line{}
 }
 
-// settle takes in the result of an attempt to deliver.
+// recordResult applies the result of a delivery attempt.
 func (s *Service) settle(d *desk, r *Receiver, l *line, result Result, now instant) {
 	l.result = nil
 	switch {
@@ -319,7 +319,7 @@ func (s *Service) post(ctx context.Context, d *desk) {
 	}
 }
 
-// others are the couriers but for this node.
+// others returns the relays other than this node.
 func (s *Service) others(d *desk) []Courier {
 	return slices.DeleteFunc(slices.Clone(d.Couriers), func(c Courier) bool { return c.Name == s.node.Name })
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The documents that the leader's node writes, all in one commit.
+// The records that the leader's node writes, all in one commit.
 const (
 	storedPrefix = "alerted/"
 	summaryName  = "alerted/summary"
@@ -21,7 +21,7 @@ const (
 
 const (
 	pieceMax = 64 << 10
-	// stateMax leaves room for the summary in a commit.
+	// stateMax leaves space for the summary in a commit.
 	stateMax = 7 * pieceMax
 )
 
@@ -62,7 +62,7 @@ func joinPieces(prefix string, docs []ashlar.Document) (b []byte) {
 	return b
 }
 
-// piecesOf cuts a value into at most nine documents, which replace the pieces among old.
+// piecesOf splits a value into at most nine records, which replace the pieces among old.
 func piecesOf(prefix string, b []byte, old []ashlar.Document) (docs []ashlar.Document) {
 	for piece := range slices.Chunk(b, pieceMax) {
 		name := fmt.Sprint(prefix, len(docs)+1)
@@ -84,7 +84,7 @@ func readSummary(ctx context.Context, from ashlar.DocumentReader) (s summary, er
 	return s, err
 }
 
-// documents returns what replaces old. Of two who do so, one fails.
+// documents returns the records that replace old. Of two concurrent writers, one fails.
 func (s *alertState) documents(old []ashlar.Document) []ashlar.Document {
 	b := encode(s)
 	for len(b) > stateMax && s.shrink() {
@@ -130,7 +130,7 @@ func Risks(ctx context.Context, from ashlar.DocumentReader) (out []wire.Risk, er
 	return out, nil
 }
 
-// Overview is what is shown of alerts. It has no credentials, not even sealed.
+// Overview is the displayed state of the alerts. It has no credentials, not even encrypted ones.
 type Overview struct {
 	Settings  Settings         `json:"settings"`
 	Receivers []ReceiverStatus `json:"receivers"`

@@ -30,7 +30,8 @@ func (r *Report) ForAlerts() *alert.Look {
 	return l
 }
 
-// Couriers lists all nodes: masters, then gateways, which have a way out if any has, then the others.
+// Relays lists all nodes: first the masters, then the gateways, which most likely reach other networks, then the
+// others.
 func (r *Report) Couriers() (all []alert.Courier) {
 	add := func(name, addr string) {
 		if !slices.ContainsFunc(all, func(c alert.Courier) bool { return c.Name == name }) {

@@ -38,7 +38,7 @@ var (
 	deliveries       = ofNode.counter("ashlar_alert_deliveries_total", "Number of this node's attempts to deliver an alert, by result: delivered, failed.", "receiver", "result")
 )
 
-// State is what a node is, besides what it counts.
+// State has the properties of a node other than its counters.
 type State struct {
 	Master, Chunkserver, Gateway bool
 	LogEntries, LogBytes         uint64 // 0 if they are not known

@@ -14,7 +14,7 @@ import (
 // leaderPatience outlasts an election.
 const leaderPatience = 3 * time.Second
 
-// The time that is drawn beside the throughput, and in how many periods.
+// The time span of the throughput graph, and its number of periods.
 const (
 	recent        = 5 * time.Minute
 	recentPeriods = 30

@@ -14,7 +14,7 @@ import (
 // joinTimeout is how long the maker of a token may take to answer, an election included.
 const joinTimeout = 15 * time.Second
 
-// Guest is a machine with a token that is good and not used.
+// Joiner is a machine with a valid, unused join token.
 type Guest struct {
 	Cluster ashlar.ClusterID
 	Masters []config.Master
@@ -23,12 +23,12 @@ type Guest struct {
 	token   *wire.Token
 }
 
-// NewGuest asks the maker of a token which cluster it is of.
+// NewJoiner asks the node that created a token for the identity of its cluster.
 func NewGuest(ctx context.Context, token string) (*Guest, error) {
 	return Machine{}.NewGuest(ctx, token)
 }
 
-// NewGuest is the function [NewGuest] on the machine m.
+// NewJoiner is the function [NewJoiner] on the machine m.
 func (m Machine) NewGuest(ctx context.Context, token string) (*Guest, error) {
 	t, err := trust.ParseToken(token)
 	if err != nil {
@@ -46,8 +46,8 @@ func (m Machine) NewGuest(ctx context.Context, token string) (*Guest, error) {
 	return g, nil
 }
 
-// Join uses the token up for a node, whose file it writes if the masters have an authority yet.
-// It returns the cluster's secret.
+// Join uses up the token for a node, and returns the cluster's secret. It writes the node's file if the masters already
+// have a CA.
 func (g *Guest) Join(ctx context.Context, name, file string) (secret []byte, err error) {
 	key, err := trust.NewKeyPair()
 	if err != nil {

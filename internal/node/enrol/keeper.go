@@ -1,6 +1,6 @@
-// Package enrol manages a node's credentials. A Keeper follows the masters' trust settings, gets and renews
-// the node's certificates, and stores them in a file. Invite creates join tokens and admits new nodes,
-// and a Guest is the other side of that.
+// Package enrol manages a node's credentials. A Renewer follows the masters' trust settings, gets and renews the node's
+// certificates, and stores them in a file. Invite creates join tokens and admits new nodes, and a Joiner is the side of
+// the new node.
 //
 // The file survives a crash; tokens do not.
 package enrol
@@ -27,7 +27,7 @@ type Leader interface {
 	Call(ctx context.Context, req, reply wire.Message) error
 }
 
-// KeeperConfig says whose ring is kept, and where.
+// RenewerConfig names the credentials that a Renewer maintains, and their file.
 type KeeperConfig struct {
 	Machine Machine
 	File    string
@@ -42,7 +42,7 @@ type KeeperConfig struct {
 	Logger *slog.Logger
 }
 
-// Keeper keeps a node's ring up to date.
+// Renewer keeps a node's credentials up to date.
 type Keeper struct {
 	conf  KeeperConfig
 	look  chan struct{}
@@ -60,12 +60,12 @@ type Keeper struct {
 	saved   []byte                    // the text of the file
 }
 
-// NewKeeper returns a keeper of a ring as Open returned it.
+// NewRenewer returns a Renewer for the credentials that Open has returned.
 func NewKeeper(c KeeperConfig) *Keeper {
 	return &Keeper{conf: c, look: make(chan struct{}, 1), interrupt: func() {}, newKeys: map[string]*trust.KeyPair{}, saved: c.Machine.mirroredText(c.File)}
 }
 
-// Look has the keeper see whether the certificate still names all hosts.
+// Look makes the renewer check whether the certificate still names all hosts.
 func (k *Keeper) Look() {
 	select {
 	case k.look <- struct{}{}:

@@ -13,7 +13,7 @@ import (
 type Machine struct {
 	// Files holds the node's file and its mirror.
 	Files Files
-	// RPC has the options with which a Guest connects.
+	// RPC has the options with which a Joiner connects.
 	RPC rpc.ClientOptions
 }
 

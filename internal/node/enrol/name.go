@@ -57,7 +57,7 @@ func nameInUse(name, addr string) error {
 	return ashlar.E("join", ashlar.Exist, name, fmt.Errorf("a node with this name is running at %s", addr))
 }
 
-// checkName serves Guest.CheckName. An empty name is not checked.
+// checkName serves Joiner.CheckName. An empty name is not checked.
 func (i *inviter) checkName(ctx context.Context, name string) error {
 	switch {
 	case name == "":

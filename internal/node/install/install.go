@@ -42,7 +42,7 @@ type Config struct {
 
 	// Join is a token or the client file of an existing cluster. It is empty for a new cluster.
 	Join string
-	// Guest must be set if Join is a token.
+	// Joiner must be set if Join is a token.
 	Guest *enrol.Guest
 }
 

@@ -196,7 +196,7 @@ func (c *Cluster) addMaster(ctx context.Context, n Node) error {
 	return a.AddMaster(ctx, n.Name, n.Addr)
 }
 
-// settled waits until a node that was just started listens, or has died.
+// awaitStart waits until a node that was just started listens, or has died.
 func (c *Cluster) settled(ctx context.Context, name string, died <-chan error) error {
 	s, err := Load(c.Dir)
 	if err != nil {

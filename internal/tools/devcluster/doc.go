@@ -15,10 +15,9 @@
 //	    ├── data/       its identity and metadata
 //	    └── disk/       its one disk
 //
-// It is for development, not for service: all copies are on one machine, and
-// a disk keeps only ReserveDefault free instead of the usual gigabyte. Up
-// stays in the foreground; it notices when a node ends but never starts it
-// again, because a test or a curious user who killed it decides that.
+// It is for development, not for production. All replicas are on one machine, and a disk keeps only ReserveDefault free
+// instead of the usual gigabyte. Up stays in the foreground. It notices when a node exits, but never restarts it,
+// because the test or user who killed the node decides that.
 //
 // # Concurrency
 //

@@ -30,8 +30,7 @@ const (
 	logTail = 2 << 10
 )
 
-// process identifies one life of a process, so that a number the system has
-// given to another is told apart.
+// process identifies a process by its ID and its start time, because the system reuses IDs.
 type process struct {
 	PID   int    `json:"pid"`
 	Start uint64 `json:"start"` // clock ticks after boot

@@ -376,8 +376,8 @@ func (c *Cluster) diedEarly(s *State, e ending) error {
 	return ashlar.E("dev up", ashlar.Other, "", fmt.Errorf("%s; last lines of its log:\n%s", c.describe(s, e), tail(log)))
 }
 
-// readyNodes waits until the masters see every disk and all copies. It returns the nodes that have not been
-// removed. The others cannot connect, because their certificates are revoked.
+// readyNodes waits until the masters see every disk and all replicas. It returns the nodes that have not been removed.
+// The others cannot connect, because their certificates are revoked.
 func readyNodes(ctx context.Context, a Admin, s *State) (members []Node, err error) {
 	var lacks error
 	err = wait(ctx, func() bool {

@@ -15,12 +15,12 @@ import (
 
 // Result is how extracting a file ended.
 type Result struct {
-	// Lost are the bytes that no copy had whole; they read as zeros.
+	// Lost has the ranges that are intact in no replica. They read as zeros.
 	Lost []Range `json:"lost,omitempty"`
-	// Stale counts the bytes that may be outdated. They come from an out-of-sync disk
-	// or from a stale record, because no current copy was intact.
+	// Stale counts the bytes that may be outdated. They come from an out-of-sync disk or from a stale record, because
+	// no current replica was intact.
 	Stale uint64 `json:"stale_bytes"`
-	// Mended counts bytes whose best copy was damaged and another was good.
+	// Mended counts the bytes that were damaged in the best replica and intact in another.
 	Mended uint64 `json:"mended_bytes"`
 	Error  string `json:"error,omitempty"`
 	// There says that an earlier extraction finished it: this one wrote nothing.
@@ -49,11 +49,9 @@ func (f *File) Complete() bool {
 	return r != nil && r.Error == "" && len(r.Lost) == 0 && r.Stale == 0 && f.Current()
 }
 
-// Extract writes a file to a target. Of each block it takes the copy whose
-// region was changed last, of current copies first, if its checksum is right.
-// Owner, mode and the time of the last change are set as well as this process
-// may. progress is told of bytes of the file that were dealt with. Different
-// files may be extracted at once.
+// Extract writes a file to a target. For each block it takes the replica with a correct checksum whose region changed
+// last, and prefers current replicas. It sets the owner, the mode and the modification time as far as this process may.
+// progress gets the bytes of the file that were processed. Different files may be extracted concurrently.
 func (s *Scan) Extract(ctx context.Context, to Target, f *File, progress func(bytes uint64)) {
 	f.Result = &Result{}
 	done := uint64(0)
@@ -93,7 +91,7 @@ func (s *Scan) extract(ctx context.Context, to Target, f *File, progress func(by
 	return w.Finish(f)
 }
 
-// source is an open copy.
+// source is an open replica.
 type source struct {
 	blocks
 	copy *chunkCopy
@@ -108,7 +106,7 @@ type blocks interface {
 	ReadBlock(block int, p []byte) bool
 }
 
-// currentUntil returns the last epoch in which a region of the copy is known to have been current.
+// currentUntil returns the last epoch in which a region of the replica is known to have been current.
 func (s source) currentUntil(region int) ashlar.Epoch {
 	if _, _, ok := s.Region(region); !ok {
 		return min(s.copy.synced, s.LastChange(region))
@@ -116,7 +114,7 @@ func (s source) currentUntil(region int) ashlar.Epoch {
 	return s.copy.synced
 }
 
-// openCopies opens the copies of a chunk that can be read; the caller closes them.
+// openReplicas opens the readable replicas of a chunk. The caller closes them.
 func (s *Scan) openCopies(f *File, copies []*chunkCopy, files *[]vfs.File) (open []source) {
 	for _, c := range copies {
 		stripes := &stripeBuffer{from: &s.stripes}
@@ -128,7 +126,7 @@ func (s *Scan) openCopies(f *File, copies []*chunkCopy, files *[]vfs.File) (open
 		}
 		r, err := s.fs.Open(c.name)
 		if err != nil {
-			continue // another copy may do
+			continue // another replica may do
 		}
 		*files = append(*files, r)
 		if x, err := chunkstore.OpenChunkFile(r, c.name); err == nil && x.Info.ChunkSize == f.chunkSize {
@@ -174,9 +172,8 @@ func (s *Scan) extractPart(w *runs, f *File, p *Part) error {
 	return nil
 }
 
-// rankRegion orders the copies for one region: current ones first, then those
-// in-sync longest, then by the epoch of the region's last change. A damaged
-// record comes after a good one of its rank.
+// rankRegion orders the replicas for one region: current ones first, then those in sync longest, then by the epoch of
+// the region's last change. A damaged record comes after a good one of its rank.
 func rankRegion(open []source, region int) []source {
 	out := slices.Clone(open)
 	slices.SortStableFunc(out, func(a, b source) int {
@@ -196,8 +193,7 @@ func rankRegion(open []source, region int) []source {
 	return out
 }
 
-// extractBlock writes a block from the first copy that has it whole, of the topmost
-// layer in which it is not absent.
+// extractBlock writes a block from the first replica that has it intact, in the topmost layer that contains it.
 func (f *File) extractBlock(w *runs, p *Part, levels [][]source, b int, buf []byte) error {
 	off := uint32(b) * ashlar.BlockSize
 	at := offsetOf(&p.copies[0].origin, f.chunkSize, p.Index, off)

@@ -72,7 +72,7 @@ func newFile(l ashlar.LayerID) *File { return &File{layer: l, Layer: fmt.Sprintf
 type Part struct {
 	Index uint32   `json:"index"`
 	Group uint32   `json:"group"`
-	Disk  string   `json:"disk"` // with the best copy
+	Disk  string   `json:"disk"` // with the best replica
 	Epoch uint64   `json:"epoch"`
 	Disks []string `json:"disks"`
 	Stale bool     `json:"stale,omitempty"`

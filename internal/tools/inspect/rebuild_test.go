@@ -66,7 +66,7 @@ func TestFilesComeBackUnderTheirNamesByteForByte(t *testing.T) {
 		put(t, d, chunkstore.Key{Group: 1, Layer: 24}, 0, []byte("nameless"), 5, wire.Origin{Owner: 11, Mode: 0o600})
 		put(t, d, chunkstore.Key{Group: 1, Layer: 25}, 0, []byte("evil"), 5, origin(12, "main:/../../etc/passwd"))
 	}
-	// One copy of a block is damaged: the other is taken.
+	// One replica of a block is damaged, so the other is used.
 	must(t, errors.Join(da.Close(), db.Close()))
 	name := a + "/chunks/00000001/00/0000000000000009.00000000"
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
@@ -263,8 +263,8 @@ func TestDisksThatDoNotBelongTogetherAreRefused(t *testing.T) {
 	}
 }
 
-// Of a file's chunks the one that was told its name last knows it best; and a
-// time that the masters told is the file's, not that of a copy.
+// The chunk that got a file's name last decides the name. A time from the masters takes precedence over the time of a
+// replica.
 func TestTheLastNameAndTheTimeThatWereToldCount(t *testing.T) {
 	a := t.TempDir() + "/a"
 	d := openDisk(t, a)

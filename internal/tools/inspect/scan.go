@@ -40,7 +40,7 @@ type Disk struct {
 	shards  *shardstore.Store
 }
 
-// chunkCopy is one disk's copy of a chunk.
+// chunkReplica is one disk's replica of a chunk.
 type chunkCopy struct {
 	disk   *Disk
 	key    chunkstore.Key
@@ -53,18 +53,17 @@ type chunkCopy struct {
 	told   int64  // when its own file was changed: what it notes is as of then
 	origin wire.Origin
 	synced ashlar.Epoch // the disk's last in-sync epoch of the group
-	// current says that no disk was in-sync in the group longer than this one:
-	// what it has, and what it has not, is what the group had (I-5). A copy
-	// that is not current may hold what was deleted, cut or overwritten since,
-	// and one that was being filled may have empty regions of a later epoch.
+	// current says that no disk was in sync in the group longer than this one, so its contents are the group's contents
+	// (I-5). Another replica may hold data that was deleted, truncated or overwritten since. A replica that was being
+	// filled may have empty regions of a later epoch.
 	current bool
 	// lostRecords says that end and cover are unreliable.
 	lostRecords bool
-	// orphan is set if the copy is a stripe without a chunk file.
+	// orphan is set if the replica is a stripe without a chunk file.
 	orphan wire.StripeID
 }
 
-// findLostRecords compares the copy's records with what its disk knows.
+// findLostRecords compares the replica's records with its disk's catalog.
 func (c *chunkCopy) findLostRecords(f *chunkstore.ChunkFile) bool {
 	synced := c.disk.marks.all || c.disk.marks.excused(c.key) == ""
 	return f.FindLostRecords(synced, c.disk.bounds[c.key])
@@ -233,8 +232,7 @@ func placedRight(place, made chunkstore.Key) bool {
 	return place.Group == made.Group && place.Index == made.Index && made.Layer <= place.Layer
 }
 
-// rank finds the disks that were in-sync longest in each group, and puts the
-// best copy of each chunk first.
+// rank finds the disks that were in sync longest in each group, and puts the best replica of each chunk first.
 func (s *Scan) rank() {
 	best := map[ashlar.PGID]ashlar.Epoch{}
 	for _, d := range s.Disks {

@@ -110,8 +110,8 @@ func (p *Part) end() uint32 {
 	return end
 }
 
-// extent returns the end and the cover of the best copy. If that copy has lost records, it prefers an intact copy
-// that was in sync at the chunk's last change.
+// extent returns the end and the cover of the best replica. If that replica has lost records, it prefers an intact
+// replica that was in sync at the chunk's last change.
 func (p *Part) extent() (end, cover uint32) {
 	best := p.copies[0]
 	i := slices.IndexFunc(p.copies, func(c *chunkCopy) bool {

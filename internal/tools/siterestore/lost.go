@@ -27,7 +27,7 @@ const (
 	lostShown = 5
 )
 
-// lostList has the parts of a list, by the names of their documents.
+// lostList has the parts of a list, by the names of their records.
 type lostList map[string][]stream.LostEntry
 
 func (l lostList) entries() (all []stream.LostEntry) {
@@ -48,7 +48,7 @@ func (m *memberRestore) lostPart(number int) string {
 	return fmt.Sprintf("%s%s/%06d", lostDocuments, m.member.Key, number)
 }
 
-// readLost reads the parts one by one, because a long listing starts again whenever any document changes.
+// readLost reads the parts one by one, because a long listing starts again whenever any record changes.
 func (m *memberRestore) readLost(ctx context.Context) (lostList, error) {
 	if m.saved.LostParts == 0 {
 		return m.listLost(ctx)

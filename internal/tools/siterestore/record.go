@@ -57,7 +57,7 @@ type memberRecord struct {
 	LostParts int `json:"lost_parts,omitempty"`
 }
 
-// readRecord leaves v unchanged if the document does not exist.
+// readRecord leaves v unchanged if the record does not exist.
 func readRecord(ctx context.Context, docs ashlar.DocumentReader, name string, v any) error {
 	d, err := state.Find(ctx, docs, name)
 	if err != nil || d.Version == 0 {

@@ -60,7 +60,7 @@ type follower struct {
 	steps   int // the exports that the last call of relocate has changed
 }
 
-// step reports whether the commit has room for one more change.
+// step reports whether one more change fits into the commit.
 func (f *follower) step() bool {
 	f.steps++
 	return f.steps <= stepsMax

@@ -44,7 +44,7 @@ func (m *mount) calledBack(c *conn, record []byte) {
 		q.words(seq, 0, 0, 0, op, uint32(st))
 	}
 	q.SetUint32(0, lastFragment|uint32(q.Len()-4))
-	if acquire(m.life, m.sending) == nil {
+	if acquire(m.lifetime, m.sending) == nil {
 		defer func() { <-m.sending }()
 		_ = q.writeTo(c.Conn) // the reader notices if the connection has failed
 	}

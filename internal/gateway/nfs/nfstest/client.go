@@ -127,8 +127,8 @@ func (c *Client) StartRenewal() { c.tasks.Go(c.renew) }
 
 // renew keeps the lease.
 func (c *Client) renew() {
-	for pause(c.life, renewEvery) == nil {
-		_ = c.Renew(c.life) // the next call is told the same
+	for pause(c.lifetime, renewEvery) == nil {
+		_ = c.Renew(c.lifetime) // the next call is told the same
 	}
 }
 

@@ -154,7 +154,7 @@ func (m *mount) recalled(h Handle, id stateID) Status {
 func (m *mount) startReturn(h Handle, d *delegation) {
 	if !d.returning {
 		d.returning = true
-		go func() { _ = m.returnDelegation(m.life, h, d) }() // otherwise the server revokes it
+		go func() { _ = m.returnDelegation(m.lifetime, h, d) }() // otherwise the server revokes it
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// ioMax is the largest READ and WRITE, and aroundData what a message has besides, in bytes.
+	// ioMax is the largest READ and WRITE, and aroundData the size of a message without its data, in bytes.
 	ioMax      = 1 << 20
 	aroundData = 1 << 10
 	messageMax = ioMax + aroundData
@@ -124,7 +124,7 @@ var calls = sync.Pool{New: func() any { return new(call) }}
 func newCall(uid uint32) *call {
 	const program, version, compound, authSys, minor = 100003, 4, 1, 1, 1
 	q := calls.Get().(*call)
-	q.words(0, 0, 0, 2, program, version, compound) // room for the record mark and the xid; a call of RPC 2
+	q.words(0, 0, 0, 2, program, version, compound) // placeholders for the record mark and the xid; a call of RPC 2
 	q.words(authSys, 20, 0, 0, uid, 0, 0)           // no stamp, machine name or further groups
 	q.words(0, 0, 0, minor, 0)                      // no verifier and no tag
 	q.count = q.Len() - 4
@@ -155,7 +155,7 @@ func (q *call) at(h Handle) *call {
 	return q
 }
 
-// seal fills in what there was room left for.
+// seal fills in the placeholders.
 func (q *call) seal(xid uint32) {
 	q.SetUint32(0, lastFragment|uint32(q.Len()-4+(len(q.data)+3)&^3))
 	q.SetUint32(4, xid)

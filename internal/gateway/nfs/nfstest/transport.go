@@ -23,11 +23,11 @@ const (
 
 // transport carries calls, by one connection at a time.
 type transport struct {
-	conf  Config
-	life  context.Context
-	end   context.CancelFunc
-	tasks sync.WaitGroup
-	serve func(c *conn, record []byte) // answers a callback
+	conf     Config
+	lifetime context.Context
+	end      context.CancelFunc
+	tasks    sync.WaitGroup
+	serve    func(c *conn, record []byte) // answers a callback
 
 	xid           atomic.Uint32
 	retransmitted atomic.Int64
@@ -48,7 +48,7 @@ type conn struct {
 
 func (t *transport) init(conf Config) {
 	t.conf, t.sending = conf, make(chan struct{}, 1)
-	t.life, t.end = context.WithCancel(context.Background())
+	t.lifetime, t.end = context.WithCancel(context.Background())
 }
 
 func (t *transport) close() {
@@ -116,12 +116,12 @@ func (t *transport) send(ctx context.Context, xid uint32, q *call, answer chan *
 }
 
 func (t *transport) connect(ctx context.Context) error {
-	if t.life.Err() != nil {
+	if t.lifetime.Err() != nil {
 		return net.ErrClosed
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(t.life, cancel)()
+	defer context.AfterFunc(t.lifetime, cancel)()
 	var last error
 	for again := t.conn != nil && !t.conn.answered; ; again = true {
 		if again && pause(ctx, redialAfter) != nil {
@@ -131,7 +131,7 @@ func (t *transport) connect(ctx context.Context) error {
 		if last = err; err == nil {
 			c := &conn{Conn: raw, ended: make(chan struct{}), waiting: map[uint32]chan *reply{}}
 			t.conn = c
-			t.tasks.Go(func() { c.receive(t.life, t.serve) })
+			t.tasks.Go(func() { c.receive(t.lifetime, t.serve) })
 			return nil
 		}
 	}

@@ -17,7 +17,7 @@ const (
 	machineMax     = 1024
 )
 
-// Welcomer is a Handler that has strangers. To others every call is welcome.
+// Welcomer is a Handler that refuses some callers. Other handlers welcome every call.
 type Welcomer interface {
 	Welcomes(*Call) bool
 }
@@ -49,7 +49,7 @@ type admission struct {
 	entered chan struct{} // is closed after that is set
 }
 
-// admit lets the connection of a call in if that is welcome, and there is room.
+// admit admits the connection of a call if the call is welcome and the server is not full.
 func (s *Server) admit(call *Call) {
 	a, from := call.Conn.admission, call.Conn.Remote.Addr()
 	if a == nil || a.in.Load() { // otherwise no other call of it is under way

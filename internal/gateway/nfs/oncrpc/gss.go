@@ -29,7 +29,7 @@ const (
 // tokenMax is the longest token that makes a context, in bytes: Active Directory puts a user's groups into tickets.
 const tokenMax = 64 << 10
 
-// gssCall is what a call of RPCSEC_GSS has besides.
+// gssCall has the additional fields of an RPCSEC_GSS call.
 type gssCall struct {
 	procedure, seq           uint32
 	service                  Service

@@ -28,15 +28,15 @@ type reader struct {
 	s         *Server
 	c         *Conn
 	ctx, work context.Context
-	crew      *crew
+	workers   *workerPool
 	places    chan struct{}  // one for each call that is being carried out
 	running   sync.WaitGroup // those, and the reading
 
 	in *bufio.Reader // of the goroutine that reads
 
-	short   atomic.Uint32 // calls in a row that were
-	turn    atomic.Uint64 // odd while who reads carries a call out; whoever raises it then reads on
-	watched atomic.Bool
+	short      atomic.Uint32 // calls in a row that were
+	generation atomic.Uint64 // odd while who reads carries a call out; whoever raises it then reads on
+	watched    atomic.Bool
 }
 
 // read returns when there are no more calls, or another goroutine reads them.
@@ -51,27 +51,27 @@ func (r *reader) read() {
 		r.places <- struct{}{}
 		r.running.Add(1)
 		if len(r.places) > 1 || r.in.Buffered() > 0 || r.short.Load() < shortRun || r.c.out.now == nil {
-			r.crew.do(do)
+			r.workers.do(do)
 			continue
 		}
-		turn := r.turn.Add(1)
-		r.watch(turn)
-		if do(); !r.turn.CompareAndSwap(turn, turn+1) {
+		generation := r.generation.Add(1)
+		r.watch(generation)
+		if do(); !r.generation.CompareAndSwap(generation, generation+1) {
 			return
 		}
 	}
 }
 
-// watch reads on if a turn lasts. A timer for each call would wake a thread, too.
-func (r *reader) watch(turn uint64) {
+// watch resumes reading if an inline call takes long. A timer for each call would also wake a thread.
+func (r *reader) watch(generation uint64) {
 	if r.watched.Swap(true) {
 		return
 	}
 	time.AfterFunc(relieveEvery, func() {
 		r.watched.Store(false)
-		if r.turn.CompareAndSwap(turn, turn+1) {
+		if r.generation.CompareAndSwap(generation, generation+1) {
 			r.read()
-		} else if now := r.turn.Load(); now%2 == 1 {
+		} else if now := r.generation.Load(); now%2 == 1 {
 			r.watch(now)
 		}
 	})

@@ -202,7 +202,7 @@ func FuzzWindow(f *testing.F) {
 	})
 }
 
-func TestContextsMakeRoom(t *testing.T) {
+func TestOldContextsAreEvicted(t *testing.T) {
 	var all contexts
 	busy, idle := all.add(nil, "", nil), all.add(nil, "", nil)
 	all.use(busy, 0)
@@ -250,7 +250,7 @@ func TestAConnectionGoesOnInTLS(t *testing.T) {
 	expect(t, "a call behind the probe", ask(t, listenWith(t, h), slices.Concat(probe, welcome)), nil)
 }
 
-func TestStrangersAndHandshakesMakeRoom(t *testing.T) {
+func TestUnwelcomeConnectionsAndHandshakesAreEvicted(t *testing.T) {
 	for name, call := range map[string][]byte{"handshakes": probe, "strangers": record(words(9, 0, 2, 7, 1, 0, AuthNone, 0, 0, 0))} {
 		t.Run(name, func(t *testing.T) {
 			known := listenWith(t, newSecure(t))

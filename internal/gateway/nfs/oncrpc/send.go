@@ -40,8 +40,8 @@ type sender struct {
 
 func (s *sender) use(c net.Conn) { s.c, s.now = c, socket.NewWriter(c) }
 
-// send returns when b is written, or will be before another call of send returns. What b has room for
-// beyond its end may be written to.
+// send returns when b is written, or will be before another call of send returns. send may write to the spare capacity
+// of b.
 func (s *sender) send(b []byte) {
 	s.mu.Lock()
 	fits := len(s.gathered)+len(b) <= gatherMax

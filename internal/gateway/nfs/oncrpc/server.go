@@ -126,12 +126,12 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	work, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 	var clients sync.WaitGroup
-	crew := newCrew()
-	defer crew.dismiss()
+	workers := newWorkerPool()
+	defer workers.dismiss()
 	err := s.acceptor.Serve(ctx, ln, func(c net.Conn, slot *socket.Slot) {
 		clients.Go(func() {
 			defer slot.Release()
-			s.converse(ctx, work, c, slot, crew)
+			s.converse(ctx, work, c, slot, workers)
 		})
 	})
 	if ctx.Err() != nil {
@@ -142,9 +142,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// converse is the life of a connection. Its calls are carried out under work, which outlives ctx for
-// a while.
-func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.Slot, crew *crew) {
+// converse serves a connection until it ends. Its calls run under work, which outlives ctx for a while.
+func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.Slot, workers *workerPool) {
 	defer func() { _ = raw.Close() }()
 	defer context.AfterFunc(work, func() { _ = raw.Close() })()
 	// The end of ctx ends reading, and nothing else.
@@ -155,7 +154,7 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr()), Epoch: s.epoch(), Number: s.numbers.Add(1)}
 	c.admission = &admission{slot: slot, own: make(chan struct{}, 1), entered: make(chan struct{})}
 	r := &reader{
-		s: s, c: c, ctx: ctx, work: work, crew: crew,
+		s: s, c: c, ctx: ctx, work: work, workers: workers,
 		in: bufio.NewReaderSize(socket.NewReader(raw, nil), 8<<10), places: make(chan struct{}, CallsMax),
 	}
 	c.out = sender{
@@ -170,7 +169,7 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 	}
 }
 
-// begin begins an answer, with room for its length before it.
+// begin begins a reply, with a placeholder for its length.
 func begin(buf []byte, xid, stat uint32) xdr.Writer {
 	w := xdr.NewWriter(buf[:0])
 	w.Uint32(0)

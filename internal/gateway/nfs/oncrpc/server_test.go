@@ -26,7 +26,7 @@ func (echo) Serve(ctx context.Context, c *Call, args *xdr.Reader, results *xdr.W
 		results.Uint32(1)
 		results.Uint32(1)
 		return WrongVersion
-	case !c.Room(ctx, len(args.Left())):
+	case !c.Reserve(ctx, len(args.Left())):
 		return NoProcedure
 	}
 	results.Uint32(c.UID)

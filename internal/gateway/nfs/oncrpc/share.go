@@ -80,9 +80,9 @@ func (m *share) release() {
 	}
 }
 
-// Room takes n bytes of the server's memory for results, until they are sent. If it returns false,
-// the client must repeat the call later.
-func (c *Call) Room(ctx context.Context, n int) bool { return c.share.take(ctx, n) }
+// Reserve takes n bytes of the server's memory for results, until they are sent. If it returns false, the client must
+// repeat the call later.
+func (c *Call) Reserve(ctx context.Context, n int) bool { return c.share.take(ctx, n) }
 
 // watchTransfer closes a connection if the transfer of one record lasts slowMax, or lasts stallMax
 // while resources are scarce. The client then reconnects and repeats its calls. done must be

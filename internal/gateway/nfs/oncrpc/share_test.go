@@ -42,7 +42,7 @@ func (c pipeFrom) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 
 type reading struct{}
 
 func (reading) Serve(ctx context.Context, c *Call, _ *xdr.Reader, results *xdr.Writer) Status {
-	if !c.Room(ctx, recordStep) {
+	if !c.Reserve(ctx, recordStep) {
 		return NoProcedure
 	}
 	results.Raw(make([]byte, gatherMax)) // too long to join another reply

@@ -16,8 +16,8 @@ import (
 const (
 	// DatagramMax is the largest call and answer over UDP, in bytes.
 	DatagramMax = 65507
-	// datagramRoom is how much the kernel is asked to keep of calls that were not read yet, in bytes.
-	datagramRoom = 4 << 20
+	// readBufferSize is the requested size of the kernel's buffer for unread datagrams, in bytes.
+	readBufferSize = 4 << 20
 )
 
 // tellDestinations has a socket tell to which of the machine's addresses each datagram was sent.
@@ -95,7 +95,7 @@ func (s *Server) receive(work context.Context, socket *net.UDPConn, calls *sync.
 	if err := tellDestinations(socket); err != nil {
 		return err
 	}
-	_ = socket.SetReadBuffer(datagramRoom)
+	_ = socket.SetReadBuffer(readBufferSize)
 	port := socket.LocalAddr().(*net.UDPAddr).AddrPort().Port()
 	in, control := make([]byte, DatagramMax), make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))
 	for {

@@ -160,8 +160,7 @@ func (w *Writer) pad(n int) {
 	}
 }
 
-// Fill writes up to n bytes, with their number: fill is given room for them and returns how many
-// it has filled.
+// Fill writes up to n bytes, with their count. fill gets a buffer of n bytes, and returns how many it has filled.
 func (w *Writer) Fill(n int, fill func(p []byte) (int, error)) error {
 	at := len(w.b)
 	if need := at + 4 + n + unit; need > cap(w.b) {

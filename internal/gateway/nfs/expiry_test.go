@@ -3,13 +3,13 @@ package nfs
 import (
 	"testing"
 
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// lapses returns the masters' records of expired leases.
-func (s *setting) lapses() []wire.Lapse {
+// expiredLeases returns the masters' records of expired leases.
+func (s *setting) expiredLeases() []wire.Lapse {
 	s.t.Helper()
 	var r wire.LapseList
 	if err := s.here.Do(s.t.Context(), superuser, &wire.ListLapses{}, &r); err != nil {
@@ -77,8 +77,8 @@ func TestASilentClientLosesEverythingWhenAnotherWantsSomeOfIt(t *testing.T) {
 			want(s, p.file)
 			p.ask(p.sequence(0, p.seq[0]+1, true), putFH(p.file), writeOp(p.lock, 0, fileSync, "late")).want(opSequence, errBadSession)
 			p.ask(createSession(p.clientID, p.sessions+1)).want(43, errStaleClientID)
-			if got := read(t, s.mount, "f"); got != "data" || len(s.lapses()) > 0 {
-				t.Errorf("the file has %q, and the masters have the lapses %v", got, s.lapses())
+			if got := read(t, s.mount, "f"); got != "data" || len(s.expiredLeases()) > 0 {
+				t.Errorf("the file has %q, and the masters have the lapses %v", got, s.expiredLeases())
 			}
 		})
 	}
@@ -98,10 +98,10 @@ func TestAGatewayLeavesALongSilentClientToTheMasters(t *testing.T) {
 	s := newSetting(t)
 	p := s.silentHolder()
 	s.eventually("the gateway forgets it", func() bool {
-		for range host.Ticks {
-			s.server.host.Tick()
+		for range clientstate.Ticks {
+			s.server.records.Tick()
 		}
-		return len(s.server.host.Tenants()) == 0
+		return len(s.server.records.Records()) == 0
 	})
 	p.follow(s)
 	p.on(p.file, writeOp(p.lock, 0, fileSync, "back"), ok)
@@ -110,7 +110,7 @@ func TestAGatewayLeavesALongSilentClientToTheMasters(t *testing.T) {
 func TestASilentClientWithoutOpenFilesIsForgotten(t *testing.T) {
 	s := newSetting(t)
 	s.client("idle", 0)
-	if s.expire(); len(s.tenants()) > 0 {
-		t.Errorf("the masters still have %+v", s.tenants())
+	if s.expire(); len(s.records()) > 0 {
+		t.Errorf("the masters still have %+v", s.records())
 	}
 }

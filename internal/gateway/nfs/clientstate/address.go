@@ -1,4 +1,4 @@
-package host
+package clientstate
 
 import "net/netip"
 
@@ -7,21 +7,21 @@ import "net/netip"
 // gateway was serving, so the connections are also fenced by their address.
 
 // FenceAddress stops serving the existing connections to an address. The caller is about to acquire it.
-func (h *Host) FenceAddress(at netip.Addr) { h.fenceAddress(at, h.epoch.Add(1)) }
+func (mgr *Manager) FenceAddress(at netip.Addr) { mgr.fenceAddress(at, mgr.epoch.Add(1)) }
 
 // HasAddress reports whether an address is on this machine, and otherwise fences its connections.
 // That covers the addresses that another program moves.
-func (h *Host) HasAddress(at netip.Addr) bool {
-	epoch := h.epoch.Add(1) // first, because the address may arrive right after the check
-	local := h.Local(at)
+func (mgr *Manager) HasAddress(at netip.Addr) bool {
+	epoch := mgr.epoch.Add(1) // first, because the address may arrive right after the check
+	local := mgr.Local(at)
 	if !local {
-		h.fenceAddress(at, epoch)
+		mgr.fenceAddress(at, epoch)
 	}
 	return local
 }
 
-func (h *Host) fenceAddress(at netip.Addr, epoch uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.minEpochs[at] = max(h.minEpochs[at], epoch)
+func (mgr *Manager) fenceAddress(at netip.Addr, epoch uint64) {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	mgr.minEpochs[at] = max(mgr.minEpochs[at], epoch)
 }

@@ -7,34 +7,34 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// How calls of every version are those of a tenant.
+// A call of any NFS version runs on behalf of a client record.
 
 // farewell is how long a connection stays silent whose address has gone. A client that heard of its end at once would
 // connect before another gateway has the address, and wait a second for that.
 const farewell = time.Second
 
-// visit returns the tenant of a client at the address that was called; its Exit must follow. The status is
-// errStaleClientID if there is none.
-func (c *request) visit(who host.Who) (*host.Tenant, status) {
+// visit returns the record of a client at the address that was called. The caller must call its Exit. The status is
+// errStaleClientID if there is no record.
+func (c *request) visit(who clientstate.Who) (*clientstate.Record, status) {
 	who.At, who.From, who.Epoch = c.call.Conn.Local.Addr(), c.call.Conn.Remote.Addr(), c.call.Conn.Epoch
-	t, err := c.s.host.Enter(c.ctx, who)
+	rec, err := c.s.records.Enter(c.ctx, who)
 	if errors.Is(err, ashlar.NotExist) {
 		return nil, errStaleClientID
 	}
-	return t, c.statusOf(err)
+	return rec, c.statusOf(err)
 }
 
-// admit makes the call that of a tenant. Whatever it returns, leave ends the call.
-func (c *request) admit(who host.Who) (st status) {
-	if c.tenant, st = c.visit(who); st == ok {
-		c.ctx = c.tenant.Context(c.ctx)
+// admit attaches the call to a client record. Whatever it returns, leave ends the call.
+func (c *request) admit(who clientstate.Who) (st status) {
+	if c.record, st = c.visit(who); st == ok {
+		c.ctx = c.record.Context(c.ctx)
 	}
 	return st
 }
@@ -46,27 +46,27 @@ func (c *request) answerable() bool { return !c.unsure && c.ctx.Err() == nil }
 // the masters know of it.
 func (c *request) leave() oncrpc.Status {
 	answer := c.answerable()
-	if t := c.tenant; t != nil {
+	if rec := c.record; rec != nil {
 		if !answer {
-			t.Abandon()
+			rec.Abandon()
 		}
-		answer = t.Exit() && answer
+		answer = rec.Exit() && answer
 	}
 	if answer {
 		return oncrpc.Success
 	}
-	if !c.s.host.HasAddress(c.call.Conn.Local.Addr()) {
+	if !c.s.records.HasAddress(c.call.Conn.Local.Addr()) {
 		clock.Sleep(c.ctx, clock.Real, farewell)
 	}
 	return oncrpc.HangUp
 }
 
-// stranger tells whether nothing is exported to the client by its connection. Nothing is kept for such a one.
-func (c *request) stranger() bool {
+// hasNoExports reports whether nothing is exported to the client on its connection. No state is kept for such a client.
+func (c *request) hasNoExports() bool {
 	return !c.anyBelow(c.exports.top, func(*admin.ExportRule) bool { return true })
 }
 
-// step tells the changes of one operation apart. The numbers are in tenants' notes.
+// step distinguishes the changes of one operation. The numbers are stored in client records.
 type step uint8
 
 const (
@@ -81,16 +81,16 @@ const (
 func (c *request) stepOf(s step) uint16 { return uint16(c.operation)<<8 | uint16(s) }
 
 // done returns a step of the present operation, and whether it was made already.
-func (c *request) done(s step) (host.Step, bool) {
-	if i := slices.IndexFunc(c.trace.Steps, func(x host.Step) bool { return x.Name == c.stepOf(s) }); i >= 0 {
-		return c.trace.Steps[i], true
+func (c *request) done(s step) (clientstate.Step, bool) {
+	if i := slices.IndexFunc(c.progress.Steps, func(x clientstate.Step) bool { return x.Name == c.stepOf(s) }); i >= 0 {
+		return c.progress.Steps[i], true
 	}
-	return host.Step{}, false
+	return clientstate.Step{}, false
 }
 
 // begun tells whether any step of the present operation was made already: what it had to check may not hold any more.
 func (c *request) begun() bool {
-	return slices.ContainsFunc(c.trace.Steps, func(x host.Step) bool { return uint8(x.Name>>8) == c.operation })
+	return slices.ContainsFunc(c.progress.Steps, func(x clientstate.Step) bool { return uint8(x.Name>>8) == c.operation })
 }
 
 // unlessBegun returns the status of an operation. It withholds the reply to one that is delayed after a step,
@@ -104,22 +104,22 @@ func (c *request) unlessBegun(st status) status {
 
 // overtaken tells whether a step of a later operation was.
 func (c *request) overtaken() bool {
-	return slices.ContainsFunc(c.trace.Steps, func(x host.Step) bool { return uint8(x.Name>>8) > c.operation })
+	return slices.ContainsFunc(c.progress.Steps, func(x clientstate.Step) bool { return uint8(x.Name>>8) > c.operation })
 }
 
 // onceOf has do ask the masters for one change, unless another gateway has made that for this call (I-3). It returns
 // the file that the change was of.
-func (c *request) onceOf(s step, do func() (ashlar.Attr, status)) (host.Step, status) {
+func (c *request) onceOf(s step, do func() (ashlar.Attr, status)) (clientstate.Step, status) {
 	if made, yes := c.done(s); yes {
 		return made, ok
 	}
 	plain := c.ctx
-	c.ctx = c.tenant.Stepping(plain, c.trace, c.stepOf(s))
+	c.ctx = c.record.Stepping(plain, c.progress, c.stepOf(s))
 	a, st := do()
 	c.ctx = plain
-	made := host.Step{Name: c.stepOf(s), Inode: a.Inode, Gen: a.Gen}
+	made := clientstate.Step{Name: c.stepOf(s), Inode: a.Inode, Gen: a.Gen}
 	if st == ok {
-		c.trace.Steps = append(c.trace.Steps, made)
+		c.progress.Steps = append(c.progress.Steps, made)
 	}
 	return made, st
 }
@@ -144,7 +144,7 @@ func (c *request) setOnce(s step, cred ashlar.Cred, m *wire.SetAttr) status {
 
 // opened returns a handle of the current file, which is a regular one that the client may use so. done must be called.
 func (c *request) opened(write bool) (h *file.Handle, done func(), st status) {
-	h, done, err := c.tenant.File(c.ctx, c.cur.export.fs, c.cur.ino, write)
+	h, done, err := c.record.File(c.ctx, c.cur.export.fs, c.cur.ino, write)
 	return h, done, c.statusOf(err)
 }
 
@@ -184,10 +184,10 @@ func (c *request) mayOpen(access wire.Share, trusted bool) status {
 
 // undenied checks that no open of the current file denies an access (RFC 8881, 9.1.2).
 func (c *request) undenied(access wire.Share) status {
-	if v, is := c.tenant.Guest.(*visitor); is && v.shares.reserved(c.cur.ino, access) {
+	if v, is := c.record.State.(*visitor); is && v.shares.reserved(c.cur.ino, access) {
 		return ok
 	}
-	denied, err := c.tenant.Denied(c.ctx, c.cur.export.fs, c.cur.ino, access)
+	denied, err := c.record.Denied(c.ctx, c.cur.export.fs, c.cur.ino, access)
 	if denied {
 		return errLocked
 	}

@@ -1,13 +1,13 @@
-package host
+package clientstate
 
 import (
 	"context"
 )
 
-// gate lets in as many at a time as it has room for.
+// gate is a counting semaphore.
 type gate chan struct{}
 
-// enter tells whether there was room before ctx ended. Then leave must follow.
+// enter acquires the gate, and reports whether it did before ctx ended. If so, leave must follow.
 func (g gate) enter(ctx context.Context) bool {
 	select {
 	case g <- struct{}{}:
@@ -24,7 +24,7 @@ func (g gate) enter(ctx context.Context) bool {
 
 func (g gate) leave() { <-g }
 
-// await tells whether something came before ctx ended.
+// await reports whether ch delivered before ctx ended.
 func await[T any](ctx context.Context, ch <-chan T) bool {
 	select {
 	case <-ch:

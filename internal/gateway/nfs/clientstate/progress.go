@@ -1,4 +1,4 @@
-package host
+package clientstate
 
 import (
 	"context"
@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// traceKeys is where the keys of notes begin that are traces, by slot.
-	traceKeys    = 1 << 63
-	traceVersion = 1
+	// progressKeys is the first key of the notes that store the Progress of each slot.
+	progressKeys    = 1 << 63
+	progressVersion = 1
 	// AnswerMax is the longest Answer, in bytes, and stepsMax the most steps of a call.
 	AnswerMax = 4 << 10
 	stepsMax  = 320
@@ -31,28 +31,28 @@ type Step struct {
 	Gen   uint32
 }
 
-// Answer is what a call was told.
+// Answer is the reply to a call.
 type Answer struct {
 	Attempt
 	Bytes []byte
 }
 
-// Trace is how far a call has come: the answer if a host has left that, otherwise its steps. Each is noted in the entry
-// of the log that makes it (I-3).
+// Progress records how far a call has come: its reply if a gateway has stored that, and otherwise its steps. Each step
+// is stored in the log entry that performs it (I-3).
 //
 //	+---------+------+--------+-------+------------------------------------+
 //	| version | call | answer | steps | each: name, inode, generation      |
 //	| u8      | u64  | bytes  | u32   |       u16   u64    u32             |
 //	+---------+------+--------+-------+------------------------------------+
-type Trace struct {
+type Progress struct {
 	Answer
 	Steps []Step
 }
 
-func (r *Trace) fields(c *wire.Codec) {
-	v := uint8(traceVersion)
-	if wire.U8(c, &v); v != traceVersion {
-		c.Fail("unsupported trace version %d", v)
+func (r *Progress) fields(c *wire.Codec) {
+	v := uint8(progressVersion)
+	if wire.U8(c, &v); v != progressVersion {
+		c.Fail("unsupported progress version %d", v)
 	}
 	wire.U64(c, &r.Call)
 	wire.Blob(c, &r.Bytes, AnswerMax)
@@ -63,40 +63,40 @@ func (r *Trace) fields(c *wire.Codec) {
 	})
 }
 
-func (r *Trace) encode() wire.Note {
+func (r *Progress) encode() wire.Note {
 	c := wire.Encoder(make([]byte, 0, 48+len(r.Bytes)))
 	r.fields(c)
-	return wire.Note{Key: traceKeys | uint64(r.Slot), Value: c.Bytes()}
+	return wire.Note{Key: progressKeys | uint64(r.Slot), Value: c.Bytes()}
 }
 
-func (a Answer) note() wire.Note { return (&Trace{Answer: a}).encode() }
+func (a Answer) note() wire.Note { return (&Progress{Answer: a}).encode() }
 
-func decodeTrace(n wire.Note) (r Trace, good bool) {
+func decodeProgress(n wire.Note) (r Progress, good bool) {
 	c := wire.Decoder(n.Value)
 	r.Slot = uint32(n.Key)
 	r.fields(c)
 	return r, c.Finish() == nil
 }
 
-// Trace returns, once, what earlier hosts have done of a call, and whether that is anything.
-func (t *Tenant) Trace(a Attempt) (Trace, bool) {
-	t.h.mu.Lock()
-	defer t.h.mu.Unlock()
-	r, found := t.traces[a.Slot]
+// Progress returns, once, the progress that earlier owners have made on a call, and whether there is any.
+func (rec *Record) Progress(a Attempt) (Progress, bool) {
+	rec.manager.mu.Lock()
+	defer rec.manager.mu.Unlock()
+	r, found := rec.inherited[a.Slot]
 	if !found || r.Call != a.Call {
-		return Trace{Answer: Answer{Attempt: a}}, false
+		return Progress{Answer: Answer{Attempt: a}}, false
 	}
-	delete(t.traces, a.Slot)
+	delete(rec.inherited, a.Slot)
 	return r, true
 }
 
-// TraceOf is Trace for a call that does not say its slot.
-func (t *Tenant) TraceOf(call uint64) (furthest Trace) {
-	t.h.mu.Lock()
-	defer t.h.mu.Unlock()
-	for slot, r := range t.traces {
+// ProgressOf is like Progress for a call without a slot.
+func (rec *Record) ProgressOf(call uint64) (furthest Progress) {
+	rec.manager.mu.Lock()
+	defer rec.manager.mu.Unlock()
+	for slot, r := range rec.inherited {
 		if r.Call == call {
-			if delete(t.traces, slot); len(r.Steps) > len(furthest.Steps) {
+			if delete(rec.inherited, slot); len(r.Steps) > len(furthest.Steps) {
 				furthest = r
 			}
 		}
@@ -105,15 +105,15 @@ func (t *Tenant) TraceOf(call uint64) (furthest Trace) {
 }
 
 // Stepping returns a context under which a change is noted as the next step of a call.
-func (t *Tenant) Stepping(ctx context.Context, r Trace, name uint16) context.Context {
+func (rec *Record) Stepping(ctx context.Context, r Progress, name uint16) context.Context {
 	r.Steps = append(slices.Clip(r.Steps), Step{Name: name})
 	n := r.encode()
-	return t.noting(ctx, n.Key, n.Value[:len(n.Value)-wire.ResultSize]) // the masters know the file
+	return rec.noting(ctx, n.Key, n.Value[:len(n.Value)-wire.ResultSize]) // the masters know the file
 }
 
 // noting returns a context under which a note is put together with a change.
-func (t *Tenant) noting(ctx context.Context, key uint64, value []byte) context.Context {
-	a := t.acting
+func (rec *Record) noting(ctx context.Context, key uint64, value []byte) context.Context {
+	a := rec.acting
 	a.Key, a.Value = key, value
 	return masterconn.For(ctx, &a)
 }
