@@ -140,9 +140,9 @@ func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Se
 	began := time.Now()
 	return address.Start(address.Config{
 		Name: n.conf.Name, Cluster: address.Of(c), Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
-		Gateways: func() (willing, settled []string, ok bool) {
-			willing, settled, ok = g.Willing()
-			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil && objects.Started() || time.Since(began) > 2*nfsStartTimeout) // by then the NFS check has failed
+		Gateways: func() (willing, stable []string, ok bool) {
+			willing, stable, ok = g.Willing()
+			return willing, stable, ok && samba.Known() && (checkNFS.Load() != nil && objects.Started() || time.Since(began) > 2*nfsStartTimeout) // by then the NFS check has failed
 		},
 		SMB: samba.State,
 		Services: map[string]address.Check{"iSCSI": g.Check, "S3": objects.Check, "NFS": func(ctx context.Context) error {

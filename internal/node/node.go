@@ -85,7 +85,7 @@ type Node struct {
 	disks    []config.Disk // at the start, with those that commands have added and removed
 	meter    meter.Node
 	ring     *trust.Ring
-	keeper   *enrol.Keeper
+	renewer  *enrol.Renewer
 	server   *rpc.Server
 	client   *rpc.Client
 	local    *rpc.Local // connects the clients in this process to its server
@@ -200,11 +200,11 @@ func (n *Node) initRPC() {
 	n.leader = masterconn.NewLeader(n.client, config.AppendAddrs(nil, slices.Concat(n.conf.Masters, n.storedMasters)), n.clock, n.log)
 	n.leader.NotifyMasters(n.mastersChanged)
 	n.conn = n.newConn("")
-	n.keeper = enrol.NewKeeper(enrol.KeeperConfig{
+	n.renewer = enrol.NewRenewer(enrol.RenewerConfig{
 		File: config.TrustFile(n.conf.Data), SecretFile: n.conf.SecretFile, KeepSecret: n.conf.KeepSecret,
 		Ring: n.ring, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
 	})
-	enrol.Invite(n.server, n.conf, n.keeper, n.conn, n.reportEvent)
+	enrol.Invite(n.server, n.conf, n.renewer, n.conn, n.reportEvent)
 	enrol.ServePredecessors(n.server, n.conf, n.ring, n.leader, n.conn)
 	n.server.Handle((&wire.GetEncryption{}).Kind(), n.getEncryption)
 	n.server.Handle((&wire.GetJoinRules{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return n.encryption.JoinRules(), nil })

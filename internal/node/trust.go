@@ -39,7 +39,7 @@ func (n *Node) firstSecret() []byte { return vault.Parse(n.ring.Secret()).First(
 
 // renewCertificate keeps the certificate and the revoked keys up to date until ctx ends.
 func (n *Node) renewCertificate(ctx context.Context) {
-	go n.keeper.Run(ctx)
+	go n.renewer.Run(ctx)
 	if n.conf.Gateway != nil {
 		go n.followHosts(ctx, state.AddressPrefix)
 		go n.followHosts(ctx, admin.ZoneDocuments)
@@ -51,7 +51,7 @@ func (n *Node) renewCertificate(ctx context.Context) {
 func (n *Node) followHosts(ctx context.Context, prefix string) {
 	for last := new(wire.DocumentsReply); ctx.Err() == nil; {
 		if n.leader.Call(ctx, &wire.WatchDocuments{Prefix: prefix, Revision: last.Revision}, last) == nil {
-			n.keeper.Look()
+			n.renewer.Look()
 			continue
 		}
 		clock.Sleep(ctx, clock.Real, time.Second) // the renewer logs the failure

@@ -155,7 +155,7 @@ func (n *node) start(delay time.Duration) (err error) {
 		Meter: counters, FS: fsys, File: path.Join(dataDir, "history"), Cluster: clusterID, Clock: clk, Logger: n.log,
 	})
 	recorder.Handle(n.server)
-	keeper := enrol.NewKeeper(enrol.KeeperConfig{
+	keeper := enrol.NewRenewer(enrol.RenewerConfig{
 		File: trustFile, Ring: n.ring, Leader: leader, Logger: n.log,
 		Hosts: func(context.Context) ([]string, error) { return []string{n.name}, nil },
 	})

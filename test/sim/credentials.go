@@ -103,7 +103,7 @@ func (m *Machine) join(fsys vfs.FS) error {
 	if err != nil {
 		return err
 	}
-	guest, err := m.host(fsys).NewGuest(ctx, token)
+	guest, err := m.host(fsys).NewJoiner(ctx, token)
 	if err == nil {
 		_, err = guest.Join(ctx, m.name, m.trustFile())
 	}
@@ -141,7 +141,7 @@ func (p *process) newKeeper(leader *masterconn.Leader) (run func()) {
 	if p.ring == nil {
 		return func() {}
 	}
-	keeper := enrol.NewKeeper(enrol.KeeperConfig{
+	keeper := enrol.NewRenewer(enrol.RenewerConfig{
 		Machine: m.host(p.fs), File: m.trustFile(), Ring: p.ring, Leader: leader, Logger: c.logger(m.name),
 		Hosts: func(context.Context) ([]string, error) { return []string{m.name}, nil },
 	})

@@ -49,7 +49,7 @@ func (j *Job) SecretKey(clusterSecret []byte) (string, error) {
 	if !j.IsS3() {
 		return "", nil
 	}
-	secretKey, err := vault.New(clusterSecret, vault.BackupStore).Open(j.sealName(), j.Sealed)
+	secretKey, err := vault.New(clusterSecret, vault.BackupStore).Open(j.keyBinding(), j.EncryptedKey)
 	if err != nil {
 		return "", fmt.Errorf("cannot decrypt the S3 secret key of backup job %s: %w", j.Name, err)
 	}

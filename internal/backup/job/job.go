@@ -129,8 +129,8 @@ type Job struct {
 	// ImageUUID identifies the image for which the job was added, since 0.12.0. [State.SourceID] supersedes it.
 	ImageUUID string `json:"image_uuid,omitempty"`
 	// EncryptedKey is the S3 secret key. Its encryption is bound to the endpoint and the access key.
-	Sealed   []byte   `json:"sealed,omitempty"`
-	Requests Requests `json:"requests"`
+	EncryptedKey []byte   `json:"sealed,omitempty"`
+	Requests     Requests `json:"requests"`
 	// Removing stops all work on the job, so that Remove can delete its snapshots.
 	Removing bool `json:"removing,omitempty"`
 
@@ -140,20 +140,20 @@ type Job struct {
 	policyVersion uint64 // of the policy record, or 0
 }
 
-func (j *Job) sealName() string { return j.Endpoint + " " + j.AccessKey }
+func (j *Job) keyBinding() string { return j.Endpoint + " " + j.AccessKey }
 
 // secretSource returns the cluster's secret. *admin.Conn implements it.
 type secretSource interface {
 	Secret(context.Context) ([]byte, error)
 }
 
-func (j *Job) seal(ctx context.Context, cluster secretSource, secretKey string) error {
+func (j *Job) encryptKey(ctx context.Context, cluster secretSource, secretKey string) error {
 	if _, err := store.Open(j.Config, secretKey); err != nil || !j.IsS3() {
 		return err
 	}
 	secret, err := cluster.Secret(ctx)
 	if err == nil {
-		j.Sealed = vault.New(secret, vault.BackupStore).Seal(j.sealName(), []byte(secretKey))
+		j.EncryptedKey = vault.New(secret, vault.BackupStore).Seal(j.keyBinding(), []byte(secretKey))
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*
 	if err := checkNodes(ctx, c.Admin(), j.Nodes); err != nil {
 		return nil, err
 	}
-	if err := j.seal(ctx, c.Admin(), secretKey); err != nil {
+	if err := j.encryptKey(ctx, c.Admin(), secretKey); err != nil {
 		return nil, err
 	}
 	if all, _, err := c.Documents(ctx, jobDocuments); err != nil {
@@ -143,7 +143,7 @@ func Set(ctx context.Context, a *admin.Conn, name string, edit func(*Settings) e
 		return j, err
 	}
 	_, err = change(ctx, a, name, func(j *Job) error {
-		j.Settings, j.Sealed = old.Settings, old.Sealed
+		j.Settings, j.EncryptedKey = old.Settings, old.EncryptedKey
 		return nil
 	})
 	return nil, errors.Join(fmt.Errorf("cannot change backup job %s: %s", name, refusal), err)
@@ -151,7 +151,7 @@ func Set(ctx context.Context, a *admin.Conn, name string, edit func(*Settings) e
 
 func set(ctx context.Context, a *admin.Conn, name string, edit func(*Settings) error, secretKey string) (*Job, error) {
 	return change(ctx, a, name, func(j *Job) error {
-		nodes, sealName := slices.Clone(j.Nodes), j.sealName()
+		nodes, keyBinding := slices.Clone(j.Nodes), j.keyBinding()
 		if err := errors.Join(j.checkNotRemoving(), edit(&j.Settings)); err != nil {
 			return err
 		}
@@ -164,9 +164,9 @@ func set(ctx context.Context, a *admin.Conn, name string, edit func(*Settings) e
 			}
 		}
 		if secretKey != "" {
-			return j.seal(ctx, a, secretKey)
+			return j.encryptKey(ctx, a, secretKey)
 		}
-		if j.sealName() != sealName {
+		if j.keyBinding() != keyBinding {
 			return cmderr.Usagef("a new endpoint or access key needs the secret key again: give --access-key and the secret key")
 		}
 		_, err := j.OpenStore(ctx, a)
@@ -278,6 +278,6 @@ func (j *Job) equals(ctx context.Context, cluster secretSource, added *Job, secr
 	if err != nil {
 		return false
 	}
-	key, err := vault.New(secret, vault.BackupStore).Open(j.sealName(), j.Sealed)
+	key, err := vault.New(secret, vault.BackupStore).Open(j.keyBinding(), j.EncryptedKey)
 	return err == nil && string(key) == secretKey
 }

@@ -32,7 +32,7 @@ const (
 	// Fewer would multiply the requests of a restore.
 	blockFilesMax = 256
 	// encodersAtOnce is the number of blocks of a segment that are compressed and encrypted concurrently.
-	sealsAtOnce = 2
+	encodersAtOnce = 2
 )
 
 // segment is the public description of a segment.
@@ -71,7 +71,7 @@ func codeBlocks(c *wire.Codec, blocks *[]block) {
 
 var (
 	compressor = sync.OnceValues(func() (*zstd.Encoder, error) {
-		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(sealsAtOnce), zstd.WithWindowSize(2*blockTarget), zstd.WithLowerEncoderMem(true), zstd.WithZeroFrames(true))
+		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(encodersAtOnce), zstd.WithWindowSize(2*blockTarget), zstd.WithLowerEncoderMem(true), zstd.WithZeroFrames(true))
 	})
 	decompressor = sync.OnceValues(func() (*zstd.Decoder, error) {
 		return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(plainMax))

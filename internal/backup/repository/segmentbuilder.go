@@ -35,12 +35,12 @@ type segmentBuilder struct {
 	summary    segment // the fields that depend on the records
 	unreadable []stream.Range
 
-	// sealing has a channel for each of the last blocks, which is closed when the block is in out.
+	// encoding has a channel for each of the last blocks, which is closed when the block is in out.
 	// The other fields belong to the goroutine of the first block that is not.
-	sealing []chan struct{}
-	out     []byte
-	blocks  []block
-	err     error
+	encoding []chan struct{}
+	out      []byte
+	blocks   []block
+	err      error
 }
 
 func (b *segmentBuilder) add(r *stream.Record) error {
@@ -78,15 +78,15 @@ func (b *segmentBuilder) full(dataMax uint64) bool {
 }
 
 func (b *segmentBuilder) closeBlock() {
-	if len(b.sealing) == sealsAtOnce {
-		<-b.sealing[0]
-		b.sealing = b.sealing[1:]
+	if len(b.encoding) == encodersAtOnce {
+		<-b.encoding[0]
+		b.encoding = b.encoding[1:]
 	}
-	plain, previous, done := b.data, b.sealing, make(chan struct{})
-	b.data, b.sealing = nil, append(b.sealing, done)
+	plain, previous, done := b.data, b.encoding, make(chan struct{})
+	b.data, b.encoding = nil, append(b.encoding, done)
 	go func() {
 		defer close(done)
-		stored, err := seal(plain, b.recipients)
+		stored, err := encodeBlock(plain, b.recipients)
 		defer blockBuffers.Put(stored)
 		blockBuffers.Put(plain)
 		sum := sha256.Sum256(stored)
@@ -102,7 +102,7 @@ func (b *segmentBuilder) closeBlock() {
 }
 
 // encodeBlock compresses and encrypts a block. It returns a buffer of blockBuffers.
-func seal(plain []byte, recipients []age.Recipient) ([]byte, error) {
+func encodeBlock(plain []byte, recipients []age.Recipient) ([]byte, error) {
 	z, err := compressor()
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func seal(plain []byte, recipients []age.Recipient) ([]byte, error) {
 
 // wait returns when no block is being encoded.
 func (b *segmentBuilder) wait() {
-	for _, c := range b.sealing {
+	for _, c := range b.encoding {
 		<-c
 	}
 }
@@ -135,7 +135,7 @@ func (b *segmentBuilder) finish() (segment, []byte, error) {
 	b.wait()
 	c := wire.Encoder(nil)
 	codeBlocks(c, &b.blocks)
-	index, err := seal(append(c.Bytes(), b.records...), b.recipients)
+	index, err := encodeBlock(append(c.Bytes(), b.records...), b.recipients)
 	if err = cmp.Or(b.err, c.Err(), err); err != nil {
 		return segment{}, nil, err
 	}

@@ -37,8 +37,8 @@ func (f *fileWriter) damagedName() string { return f.markedName("damaged") }
 
 func (f *fileWriter) markedName(mark string) string {
 	name, suffix := f.create.Name, fmt.Sprintf(".%s-%d", mark, f.create.Inode)
-	if room := ashlar.NameMax - len(suffix); len(name) > room {
-		name = strings.ToValidUTF8(name[:room], "")
+	if nameMax := ashlar.NameMax - len(suffix); len(name) > nameMax {
+		name = strings.ToValidUTF8(name[:nameMax], "")
 	}
 	return name + suffix
 }

@@ -181,12 +181,12 @@ Use --every-node to check that alerts still arrive whichever nodes fail.` + aler
 }
 
 // couriers lists all nodes and returns the ID of their cluster.
-func couriers(ctx context.Context, a *admin.Conn) (all []alert.Courier, cluster string, err error) {
+func couriers(ctx context.Context, a *admin.Conn) (all []alert.Relay, cluster string, err error) {
 	st, err := a.Status(ctx)
 	if err != nil {
 		return nil, "", err
 	}
-	return (&health.Report{Status: st, Gateways: health.Gateways(ctx, a)}).Couriers(), st.Cluster, nil
+	return (&health.Report{Status: st, Gateways: health.Gateways(ctx, a)}).Relays(), st.Cluster, nil
 }
 
 func runAlertTest(ctx context.Context, inv *command.Invocation, a *admin.Conn, names []string, every bool) error {
@@ -211,7 +211,7 @@ func runAlertTest(ctx context.Context, inv *command.Invocation, a *admin.Conn, n
 	if err != nil {
 		return err
 	}
-	ways := [][]alert.Courier{nodes[:min(len(nodes), alert.CouriersMax)]}
+	ways := [][]alert.Relay{nodes[:min(len(nodes), alert.RelaysMax)]}
 	if every {
 		ways = slices.Collect(slices.Chunk(nodes, 1))
 	}

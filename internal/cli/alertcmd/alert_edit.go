@@ -81,7 +81,7 @@ func (o *receiverOptions) edit(c *cobra.Command, inv *command.Invocation, name s
 			return err
 		}
 		r := &receiverOptions{Receiver: *old}
-		r.Sealed, r.Bundle = nil, false // Put sets both again
+		r.Encrypted, r.Bundle = nil, false // Put sets both again
 		if r.cred, err = old.Unseal(secret); err != nil {
 			return err
 		}

@@ -51,7 +51,7 @@ no leader, create the token as root on a node that has kept its data directory.
 const tokenTextMax = 16 << 10
 
 // ReadToken takes a token, from standard input for "-".
-func ReadToken(ctx context.Context, inv *command.Invocation, token string) (*enrol.Guest, error) {
+func ReadToken(ctx context.Context, inv *command.Invocation, token string) (*enrol.Joiner, error) {
 	if token == "-" {
 		b, err := io.ReadAll(io.LimitReader(inv.In, tokenTextMax))
 		if err != nil {
@@ -59,7 +59,7 @@ func ReadToken(ctx context.Context, inv *command.Invocation, token string) (*enr
 		}
 		token = string(b)
 	}
-	joiner, err := enrol.NewGuest(ctx, token)
+	joiner, err := enrol.NewJoiner(ctx, token)
 	if err != nil && ashlar.KindOf(err).Retryable() {
 		return nil, cmderr.Hintf(err, "check that the node that issued the token is running and reachable from this machine")
 	}

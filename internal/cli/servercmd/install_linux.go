@@ -77,7 +77,7 @@ directory on the root file system.
 
 func runInstall(ctx context.Context, inv *command.Invocation, o install.Config) error {
 	if _, err := os.Stat(o.Join); err != nil && (o.Join == "-" || trust.IsToken(o.Join)) {
-		if o.Guest, err = clustercmd.ReadToken(ctx, inv, o.Join); err != nil {
+		if o.Joiner, err = clustercmd.ReadToken(ctx, inv, o.Join); err != nil {
 			return err
 		}
 	}

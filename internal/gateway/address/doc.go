@@ -1,7 +1,7 @@
 // Package address serves floating addresses (virtual IPs). Each address is on one gateway, and fails over to another
 // when that gateway fails.
 //
-//	client.Address      what is wanted, a document
+//	admin.Address       the configuration record of an address
 //	View.Plan           where each should be: every gateway finds the same
 //	candidate           waits for the lock address/ADDR, and holds the address while it holds the lock
 //	renewer             renews the address in the kernel, with a lifetime that ends before the lock can move

@@ -66,7 +66,7 @@ func (r *request) buffer() int {
 func (c *conn) carryOut(t *task) {
 	if t.code != 0 {
 		t.why = "request refused: it is malformed, out of range, or a write to a read-only export"
-		t.sealError(c.structured)
+		t.buildErrorReply(c.structured)
 		return
 	}
 	n, err := c.do(t)
@@ -77,18 +77,18 @@ func (c *conn) carryOut(t *task) {
 			return
 		}
 		t.code, t.why = errnoOf(err), err.Error()
-		t.sealError(c.structured)
+		t.buildErrorReply(c.structured)
 		return
 	}
 	switch {
 	case t.cmd == cmdRead && n > 0:
 		binary.BigEndian.PutUint64(t.buf[replyHeadroom-8:], t.off)
-		t.seal(c.structured, chunkData, 8, n)
+		t.buildReply(c.structured, chunkData, 8, n)
 	case t.cmd == cmdBlockStatus:
 		binary.BigEndian.PutUint32(t.buf[replyHeadroom-4:], allocationID)
-		t.seal(true, chunkBlockStatus, 4, n)
+		t.buildReply(true, chunkBlockStatus, 4, n)
 	default:
-		t.seal(c.structured, chunkNone, 0, 0)
+		t.buildReply(c.structured, chunkNone, 0, 0)
 	}
 }
 

@@ -63,10 +63,10 @@ func memoryOf(size int64) int64 { return max(size, connMemoryMax/connRequestsMax
 // data is the part of the buffer that holds what is read or written.
 func (t *task) data(n int) []byte { return t.buf[replyHeadroom : replyHeadroom+n] }
 
-// seal makes the reply: a chunk with n bytes of data if structured, a simple
+// buildReply makes the reply: a chunk with n bytes of data if structured, a simple
 // reply otherwise. extra bytes of the chunk's payload stand before the data and
 // are written already.
-func (t *task) seal(structured bool, kind uint16, extra, n int) {
+func (t *task) buildReply(structured bool, kind uint16, extra, n int) {
 	if !structured {
 		t.out = t.buf[replyHeadroom-simpleHeader : replyHeadroom+n]
 		putSimple(t.out, t.code, t.cookie)
@@ -76,14 +76,14 @@ func (t *task) seal(structured bool, kind uint16, extra, n int) {
 	putChunk(t.out, kind, t.cookie, extra+n)
 }
 
-// sealError makes a reply of t.code, with t.why if that can be said.
-func (t *task) sealError(structured bool) {
+// buildErrorReply makes a reply of t.code, with t.why if that can be said.
+func (t *task) buildErrorReply(structured bool) {
 	if !structured {
-		t.seal(false, 0, 0, 0)
+		t.buildReply(false, 0, 0, 0)
 		return
 	}
 	n := copy(t.data(messageMax), t.why)
 	binary.BigEndian.PutUint32(t.buf[replyHeadroom-6:], uint32(t.code))
 	binary.BigEndian.PutUint16(t.buf[replyHeadroom-2:], uint16(n))
-	t.seal(true, chunkError, 6, n)
+	t.buildReply(true, chunkError, 6, n)
 }

@@ -141,8 +141,8 @@ func TestMacOSMaySetTheTimeOfCreation(t *testing.T) {
 func TestWhoAsksForSpaceAloneIsToldHowItIsNow(t *testing.T) {
 	s := newSetting(t)
 	p := s.client("one", 0)
-	if beside, alone := p.attrs(p.at(), attrChange, 44), p.attrs(p.at(), 44); !bytes.HasSuffix(beside, alone) {
-		t.Errorf("%x beside a file, %x alone", beside, alone)
+	if combined, alone := p.attrs(p.at(), attrChange, 44), p.attrs(p.at(), 44); !bytes.HasSuffix(combined, alone) {
+		t.Errorf("%x beside a file, %x alone", combined, alone)
 	}
 	s.here.c.SetQuota(8192)
 	p.wantAttr(p.at(), 44, uint64(8192))

@@ -10,8 +10,8 @@
 //	flavors     how calls have to be protected there: by kerberos, by tls; protect is that for a client's state
 //	handle      file handles, the same from every gateway
 //	compound    carries out the operations of a call, one after the other
-//	tenant      a call is that of a tenant (package clientstate), and makes each change once
-//	clients     who there is, and in which life
+//	record      runs a call for its client record (package clientstate), and makes each change once
+//	clients     the NFS 4 clients and their incarnations
 //	session     each call once: slots keep answers
 //	state       the state ids that stand for open files (share) and locks (lock)
 //	backchannel calls to clients: lockwait notifies waiters for locks, recall takes delegations back
@@ -38,7 +38,7 @@
 //
 // # Lock order
 //
-//	lives.mu
+//	client4.mu
 //	    caller.busy
 //	        open.mu, delegation.mu, delegating.mu
 //	            locking.mu

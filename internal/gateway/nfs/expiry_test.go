@@ -78,7 +78,7 @@ func TestASilentClientLosesEverythingWhenAnotherWantsSomeOfIt(t *testing.T) {
 			p.ask(p.sequence(0, p.seq[0]+1, true), putFH(p.file), writeOp(p.lock, 0, fileSync, "late")).want(opSequence, errBadSession)
 			p.ask(createSession(p.clientID, p.sessions+1)).want(43, errStaleClientID)
 			if got := read(t, s.mount, "f"); got != "data" || len(s.expiredLeases()) > 0 {
-				t.Errorf("the file has %q, and the masters have the lapses %v", got, s.expiredLeases())
+				t.Errorf("the file has %q, and the masters have the expired leases %v", got, s.expiredLeases())
 			}
 		})
 	}

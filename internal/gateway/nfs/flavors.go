@@ -60,8 +60,8 @@ func (c *compound) sum(args []byte) uint32 {
 	c.protection(&w)
 	w.Raw(args)
 	hash := sha256.Sum256(w.Bytes())
-	seal := c.s.seals.seal(hash[:])
-	return binary.BigEndian.Uint32(seal[:])
+	mac := c.s.signer.mac(hash[:])
+	return binary.BigEndian.Uint32(mac[:])
 }
 
 // put is setCurrent for a file handle. That the flavor is wrong for it is left to the next operation if that may say

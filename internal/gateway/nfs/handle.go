@@ -14,36 +14,36 @@ import (
 // A file handle names an inode, and the export by which a client came to it:
 //
 //	+---------+------+------+--------+------+-------+------------+------+------+
-//	| version | kind | zero | volume | root | inode | generation | zero | seal |
+//	| version | kind | zero | volume | root | inode | generation | zero | MAC  |
 //	| u8      | u8   | u16  | u32    | u64  | u64   | u32        | u32  | u64  |
 //	+---------+------+------+--------+------+-------+------------+------+------+
 //
 // That of a directory above exports has its number for the inode, and nothing else. A handle in a
-// published directory has the publication's ID for the root. The seal is by
-// the cluster's secret: clients can not make a handle of what is not exported to them. Nothing in it
-// depends on a gateway, or changes when one is started anew.
+// published directory has the publication's ID for the root. The MAC is keyed by the cluster's
+// secret, so a client cannot forge a handle of a file that is not exported to it. A handle is the
+// same at every gateway, and after a restart.
 const (
 	handleVersion = 1
 	handleBytes   = 40
-	handleSealed  = 32 // what the seal is of
+	handleSigned  = 32 // the bytes that the MAC covers
 
 	kindFile, kindAbove, kindPublished = 0, 1, 2
 )
 
-// sealer makes the seals of file handles.
-type sealer struct{ block cipher.Block }
+// handleSigner computes the MACs of file handles.
+type handleSigner struct{ block cipher.Block }
 
-func newSealer(secret []byte) (sealer, error) {
+func newHandleSigner(secret []byte) (handleSigner, error) {
 	m := hmac.New(sha256.New, secret)
 	m.Write([]byte("nfs file handles"))
 	b, err := aes.NewCipher(m.Sum(nil)[:16])
-	return sealer{b}, err
+	return handleSigner{b}, err
 }
 
-// seal is a CBC-MAC, which is sound for messages of one length.
-func (s sealer) seal(h []byte) (out [8]byte) {
+// mac is a CBC-MAC, which is sound for messages of one length.
+func (s handleSigner) mac(h []byte) (out [8]byte) {
 	var x [aes.BlockSize]byte
-	for at := 0; at < handleSealed; at += len(x) {
+	for at := 0; at < handleSigned; at += len(x) {
 		subtle.XORBytes(x[:], x[:], h[at:at+len(x)])
 		s.block.Encrypt(x[:], x[:])
 	}
@@ -68,8 +68,8 @@ func (s *Server) handle(n *node) []byte {
 			binary.BigEndian.PutUint64(h[8:], id)
 		}
 	}
-	seal := s.seals.seal(h)
-	copy(h[handleSealed:], seal[:])
+	mac := s.signer.mac(h)
+	copy(h[handleSigned:], mac[:])
 	return h
 }
 
@@ -81,7 +81,7 @@ func (c *request) find(h []byte) (node, status) {
 	if len(h) != handleBytes || h[0] != handleVersion {
 		return node{}, errBadHandle
 	}
-	if seal := c.s.seals.seal(h); subtle.ConstantTimeCompare(seal[:], h[handleSealed:]) != 1 {
+	if mac := c.s.signer.mac(h); subtle.ConstantTimeCompare(mac[:], h[handleSigned:]) != 1 {
 		return node{}, errBadHandle
 	}
 	ino := inodeOf(h)

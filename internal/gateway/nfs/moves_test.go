@@ -73,7 +73,7 @@ func (s *setting) expire() {
 	for range clientstate.Ticks + 1 {
 		s.server.records.Tick()
 	}
-	s.eventually("silent clients go or lapse", func() bool {
+	s.eventually("silent clients are removed or marked as expired", func() bool {
 		expiredLeases := s.expiredLeases()
 		return !slices.ContainsFunc(s.server.records.Records(), func(t *clientstate.Record) bool {
 			return !slices.ContainsFunc(expiredLeases, func(l wire.Lapse) bool { return l.ID == t.ID() })

@@ -348,8 +348,8 @@ func TestExportsSayWhoMayDoWhat(t *testing.T) {
 	p.do(root, lookup("others")).want(24, ok).want(15, errAccess)
 	p.do(root, lookup("nowhere")).want(24, ok).want(15, errNoEnt)
 	p.do(root, mkdir("d", 0o755)).want(24, ok).want(6, errROFS)
-	stranger := s.client("two", 55)
-	stranger.do(root, lookup("srv"), lookup("deep"), lookup("read"), lookup("x")).want(24, ok).want(15, ok).want(15, ok).want(15, ok).want(15, errAccess)
+	outsider := s.client("two", 55)
+	outsider.do(root, lookup("srv"), lookup("deep"), lookup("read"), lookup("x")).want(24, ok).want(15, ok).want(15, ok).want(15, ok).want(15, errAccess)
 
 	// Nobody makes a handle of what he was not given one.
 	h := p.do(root, lookup("srv"), lookup("open"), getFH).want(24, ok).want(15, ok).want(15, ok).want(10, ok).Opaque(128)

@@ -61,7 +61,7 @@ type Server struct {
 	slog    *slog.Logger
 	meter   *meter.Node
 	rpc     *oncrpc.Server
-	seals   sealer
+	signer  handleSigner
 	scope   string
 	fsid    uint64 // of all volumes, with the number of each
 	exports atomic.Pointer[exports]
@@ -87,12 +87,12 @@ type Server struct {
 
 // NewServer returns a server that exports nothing yet. secret is the cluster's.
 func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error) {
-	seals, err := newSealer(secret)
+	signer, err := newHandleSigner(secret)
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{
-		cluster: cluster, log: socket.NewLog(log), refusals: socket.NewLog(log), slog: log, seals: seals, scope: cluster.Cluster().String(),
+		cluster: cluster, log: socket.NewLog(log), refusals: socket.NewLog(log), slog: log, signer: signer, scope: cluster.Cluster().String(),
 		records: clientstate.New(cluster.Masters(), log), v3: newServer3(), volumes: map[ashlar.VolumeID]*file.FS{},
 		census: census{most: allStatesMax}, accounts: idmap.New(),
 	}

@@ -18,7 +18,7 @@ const statesMax = 1 << 16
 //
 //	+-----+-------------+---------------------------+
 //	| seq | mark        | number                    |
-//	| u32 | owner, sum  | tenant's number, access   |
+//	| u32 | owner, sum  | record's number, access   |
 //	|     | u16    u16  | 62 bits          2 bits   |
 //	+-----+-------------+---------------------------+
 //

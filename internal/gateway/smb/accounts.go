@@ -26,7 +26,7 @@ const (
 
 // provideAccounts creates and removes the accounts of users with CreateAccount and the groups of team
 // shares, and updates h.accounts.
-func (h *head) provideAccounts(ctx context.Context, users []admin.SMBUser, shares []admin.Share) error {
+func (in *instance) provideAccounts(ctx context.Context, users []admin.SMBUser, shares []admin.Share) error {
 	found, err := accounts(ctx, users)
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (h *head) provideAccounts(ctx context.Context, users []admin.SMBUser, share
 			problem = errors.Join(problem, fmt.Errorf("cannot create the account %s, because the machine already has one: to use it, remove the SMB user and run `ashlar smb user add %[1]s`", u.Name))
 		}
 	}
-	h.accounts = found
+	in.accounts = found
 	return problem
 }
 

@@ -25,52 +25,52 @@ import (
 )
 
 // write replaces a file that has another text.
-func (h *head) write(name, text string, mode fs.FileMode) error {
-	if h.files[name] == text {
+func (in *instance) write(name, text string, mode fs.FileMode) error {
+	if in.files[name] == text {
 		return nil
 	}
 	err := config.WriteFile(name, []byte(text), mode)
 	if err == nil {
-		h.files[name] = text
+		in.files[name] = text
 	}
 	return err
 }
 
 // apply puts users and shares in force as far as it can, and returns what is lacking.
-func (h *head) apply(ctx context.Context) error {
-	all := h.wanted.Load()
-	h.edition = all.Edition
-	shares, err := h.mountShares(ctx, all.Shares)
-	return errors.Join(err, h.applyUsers(ctx, all.Users, shares), findTeams(ctx, shares), h.applyShares(ctx, shares), h.applyPrivileges(ctx, all.Grants), h.findDirs(shares))
+func (in *instance) apply(ctx context.Context) error {
+	all := in.wanted.Load()
+	in.edition = all.Edition
+	shares, err := in.mountShares(ctx, all.Shares)
+	return errors.Join(err, in.applyUsers(ctx, all.Users, shares), findTeams(ctx, shares), in.applyShares(ctx, shares), in.applyPrivileges(ctx, all.Grants), in.findDirs(shares))
 }
 
 // applyUsers writes smbpasswd(5), which smbd reads at each login.
-func (h *head) applyUsers(ctx context.Context, users []admin.SMBUser, shares []admin.Share) error {
-	lacks := h.provideAccounts(ctx, users, shares)
+func (in *instance) applyUsers(ctx context.Context, users []admin.SMBUser, shares []admin.Share) error {
+	lacks := in.provideAccounts(ctx, users, shares)
 	var b strings.Builder
 	for _, u := range users {
-		hash, err := u.Hash(h.secret())
-		if uid, known := h.accounts[u.Name]; known && err == nil {
+		hash, err := u.Hash(in.secret())
+		if uid, known := in.accounts[u.Name]; known && err == nil {
 			fmt.Fprintf(&b, "%s:%d:%s:%X:[UX         ]:LCT-00000001:\n", u.Name, uid, strings.Repeat("X", 32), hash)
 		}
 		lacks = errors.Join(lacks, err)
 	}
-	err := h.write(usersFile, written+b.String(), 0o600)
+	err := in.write(usersFile, written+b.String(), 0o600)
 	if err == nil {
-		err = h.logOut(ctx, users)
+		err = in.logOut(ctx, users)
 	}
 	return errors.Join(lacks, err)
 }
 
 // mountShares returns those shares that can be served.
-func (h *head) mountShares(ctx context.Context, all []admin.Share) (shares []admin.Share, lacks error) {
+func (in *instance) mountShares(ctx context.Context, all []admin.Share) (shares []admin.Share, lacks error) {
 	failed := map[string]error{}
 	for _, s := range all {
 		err := s.Check() // a later release may have written it
-		if err == nil && h.mounts[s.Volume] == nil && failed[s.Volume] == nil {
+		if err == nil && in.mounts[s.Volume] == nil && failed[s.Volume] == nil {
 			var m *mount
 			if m, failed[s.Volume] = mountVolume(ctx, s.Volume); m != nil {
-				h.mounts[s.Volume] = m
+				in.mounts[s.Volume] = m
 			}
 		}
 		if err = errors.Join(err, failed[s.Volume]); err != nil {
@@ -83,9 +83,9 @@ func (h *head) mountShares(ctx context.Context, all []admin.Share) (shares []adm
 }
 
 // findDirs says which shares lack their directory. They stay, and work again when it is back.
-func (h *head) findDirs(shares []admin.Share) error {
+func (in *instance) findDirs(shares []admin.Share) error {
 	select {
-	case r := <-h.finding.DoChan("", func() (_ any, lacks error) {
+	case r := <-in.finding.DoChan("", func() (_ any, lacks error) {
 		for _, s := range shares {
 			info, err := os.Stat(sharePath(&s))
 			s.Path, _ = s.SplitPath()
@@ -117,44 +117,44 @@ func lacksTeam(dir string, gid uint32) bool {
 }
 
 // applyShares writes smb.conf, and takes from clients what they may have no more.
-func (h *head) applyShares(ctx context.Context, shares []admin.Share) error {
-	extra, err := h.extra()
+func (in *instance) applyShares(ctx context.Context, shares []admin.Share) error {
+	extra, err := in.extra()
 	if err != nil {
 		return err
 	}
-	if err := h.denyLinks(shares); err != nil {
+	if err := in.denyLinks(shares); err != nil {
 		return err
 	}
-	if text := smbConf(h.server, shares, extra); text != h.files[confFile] {
-		if err := h.reload(ctx, text); err != nil {
+	if text := smbConf(in.server, shares, extra); text != in.files[confFile] {
+		if err := in.reload(ctx, text); err != nil {
 			return err
 		}
 	}
-	for _, was := range h.shares {
-		if err := h.withdraw(ctx, &was, shares); err != nil {
+	for _, was := range in.shares {
+		if err := in.withdraw(ctx, &was, shares); err != nil {
 			return err
 		}
 	}
-	h.shares = shares
-	clear(h.protected) // the next call of denyLinks drops the paths of closed shares
+	in.shares = shares
+	clear(in.protected) // the next call of denyLinks drops the paths of closed shares
 	for _, s := range shares {
-		h.protected[s.Source()] = s
+		in.protected[s.Source()] = s
 	}
-	for volume, m := range h.mounts {
+	for volume, m := range in.mounts {
 		if !slices.ContainsFunc(shares, func(s admin.Share) bool { return s.Volume == volume }) {
 			m.stop()
-			delete(h.mounts, volume)
+			delete(in.mounts, volume)
 		}
 	}
 	return nil
 }
 
 // extra returns the administrator's parameters.
-func (h *head) extra() (string, error) {
-	if h.node.File == "" {
+func (in *instance) extra() (string, error) {
+	if in.node.File == "" {
 		return "", nil
 	}
-	text, err := os.ReadFile(filepath.Join(filepath.Dir(h.node.File), extraName))
+	text, err := os.ReadFile(filepath.Join(filepath.Dir(in.node.File), extraName))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
@@ -162,58 +162,58 @@ func (h *head) extra() (string, error) {
 }
 
 // reload gives Samba a configuration, if it can read it.
-func (h *head) reload(ctx context.Context, text string) error {
+func (in *instance) reload(ctx context.Context, text string) error {
 	const next = confFile + ".next"
-	if err := h.write(next, text, 0o600); err != nil {
+	if err := in.write(next, text, 0o600); err != nil {
 		return err
 	}
 	read, err := tool(ctx, "testparm", "--suppress-prompt", "--skip-logic-checks", next)
 	if err = cmp.Or(err, checkGlobals(read)); err != nil {
 		return fmt.Errorf("cannot apply the new Samba configuration; check %s: %w", extraName, err)
 	}
-	if err := h.write(confFile, text, 0o644); err != nil || h.smbd() == nil {
+	if err := in.write(confFile, text, 0o644); err != nil || in.smbd() == nil {
 		return err
 	}
-	if err = h.control(ctx, "reload-config"); err != nil {
-		h.files[confFile] = "" // so it is tried again
+	if err = in.control(ctx, "reload-config"); err != nil {
+		in.files[confFile] = "" // so it is tried again
 	}
 	return err
 }
 
 // smbd returns the daemon, or nil if it has not been started yet.
-func (h *head) smbd() *child {
-	if i := slices.IndexFunc(h.daemons, func(c *child) bool { return c.name == "smbd" }); i >= 0 {
-		return h.daemons[i]
+func (in *instance) smbd() *child {
+	if i := slices.IndexFunc(in.daemons, func(c *child) bool { return c.name == "smbd" }); i >= 0 {
+		return in.daemons[i]
 	}
 	return nil
 }
 
 // control sends a message to smbd and its children.
-func (h *head) control(ctx context.Context, message ...string) error {
+func (in *instance) control(ctx context.Context, message ...string) error {
 	_, err := tool(ctx, append([]string{"smbcontrol", "-s", confFile, "--", "smbd"}, message...)...)
 	return err
 }
 
-func (h *head) writeNodes(nodes []netip.Addr) error {
+func (in *instance) writeNodes(nodes []netip.Addr) error {
 	var b strings.Builder
 	for _, addr := range nodes {
 		fmt.Fprintln(&b, addr)
 	}
-	return h.write(ctdbDir+"/nodes", b.String(), 0o600)
+	return in.write(ctdbDir+"/nodes", b.String(), 0o600)
 }
 
 // applyNodes tells a running CTDB about new nodes. That fails until all SMB gateways have written the same list.
-func (h *head) applyNodes(ctx context.Context) error {
-	nodes := h.wanted.Load().Nodes
-	if len(nodes) == h.nodes {
+func (in *instance) applyNodes(ctx context.Context) error {
+	nodes := in.wanted.Load().Nodes
+	if len(nodes) == in.nodes {
 		return nil
 	}
-	if err := h.writeNodes(nodes); err != nil {
+	if err := in.writeNodes(nodes); err != nil {
 		return err
 	}
 	err := ctdbTool(ctx, "reloadnodes")
 	if err == nil {
-		h.nodes = len(nodes)
+		in.nodes = len(nodes)
 	}
 	return err
 }

@@ -1,9 +1,9 @@
-// Package smb has a gateway serve shares by the machine's Samba.
+// Package smb serves SMB shares with the Samba of a gateway's machine.
 //
-//	client.SMB  what is wanted: documents
-//	Service     follows them, says how it fares, and starts a head again that has ended
-//	head        one life of ctdbd, smbd, winbindd and a mount of each shared volume
-//	child       one of those processes
+//	admin.SMB  the configuration records
+//	Service    follows them, reports the gateway's status, and restarts an instance that has ended
+//	instance   one run of ctdbd, smbd, winbindd and a mount of each shared volume
+//	child      one of those processes
 //
 // CTDB only shares Samba's databases of open files between the SMB gateways. Its cluster lock is a named lock. Package
 // address manages the floating addresses, and Service.State tells it when they must leave.

@@ -15,26 +15,26 @@ import (
 )
 
 // enrol returns the node's address when that is in CTDB's list.
-func (h *head) enrol(ctx context.Context) (netip.Addr, error) {
+func (in *instance) enrol(ctx context.Context) (netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, startMax)
 	defer cancel()
-	own, err := nodeAddress(h.node.Advertise)
+	own, err := nodeAddress(in.node.Advertise)
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	return own, await(ctx, h.over, func(ctx context.Context) error {
-		if slices.Contains(h.wanted.Load().Nodes, own) {
+	return own, await(ctx, in.over, func(ctx context.Context) error {
+		if slices.Contains(in.wanted.Load().Nodes, own) {
 			return nil
 		}
-		gateways, err := admin.Gateways(ctx, h.cluster)
+		gateways, err := admin.Gateways(ctx, in.cluster)
 		if err != nil {
 			return err
 		}
-		addrs, err := enrolment(gateways, h.node.Name, own)
+		addrs, err := enrolment(gateways, in.node.Name, own)
 		if err != nil {
 			return err
 		}
-		return cmp.Or(state.AddSMBNode(ctx, h.cluster, addrs...), errOutdated)
+		return cmp.Or(state.AddSMBNode(ctx, in.cluster, addrs...), errOutdated)
 	})
 }
 

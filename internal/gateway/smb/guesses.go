@@ -78,7 +78,7 @@ func (g *guesses) count(addr netip.Addr) time.Duration {
 	defer g.mu.Unlock()
 	o, now := g.by[addr], time.Now()
 	if o == nil || now.Sub(o.until) > guessesFor {
-		g.makeRoom()
+		g.evict()
 		o = new(guesser)
 		g.by[addr] = o
 	}
@@ -103,7 +103,7 @@ func (g *guesses) count(addr netip.Addr) time.Duration {
 }
 
 // evict forgets the address that has been idle longest, if there are too many. mu must be held.
-func (g *guesses) makeRoom() {
+func (g *guesses) evict() {
 	if len(g.by) < guessersMax {
 		return
 	}

@@ -20,27 +20,27 @@ import (
 )
 
 // inspectSamba checks that the machine can run Samba, and notes which Samba it has.
-func (h *head) inspectSamba(ctx context.Context) (err error) {
+func (in *instance) inspectSamba(ctx context.Context) (err error) {
 	if os.Geteuid() != 0 {
 		return errors.New("the node must run as root to serve SMB")
 	}
-	if err := installed(h.server.Realm != ""); err != nil {
+	if err := installed(in.server.Realm != ""); err != nil {
 		return err
 	}
 	// The files come first, so that an update between the two steps is noticed.
-	if h.programs, err = statPrograms("smbd", "ctdbd"); err != nil {
+	if in.programs, err = statPrograms("smbd", "ctdbd"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, toolMax)
 	defer cancel()
-	if h.build, err = samba.Installed(ctx); err != nil {
+	if in.build, err = samba.Installed(ctx); err != nil {
 		if ctx.Err() != nil {
 			return fmt.Errorf("smbd did not print its version within %v: check whether the machine is overloaded", toolMax)
 		}
 		return fmt.Errorf("cannot run Samba; complete the update of its packages, or reinstall them: %w", err)
 	}
-	if h.build.CTDBSocket == "" {
-		return fmt.Errorf("the installed Samba %s was built without cluster support: install a build that has it", h.build.Version)
+	if in.build.CTDBSocket == "" {
+		return fmt.Errorf("the installed Samba %s was built without cluster support: install a build that has it", in.build.Version)
 	}
 	return nil
 }

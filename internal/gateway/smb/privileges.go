@@ -30,14 +30,14 @@ type grant struct {
 }
 
 // applyPrivileges makes privilegesDB match the cluster's records, and disconnects the users who lose a privilege.
-func (h *head) applyPrivileges(ctx context.Context, wanted []admin.SMBGrant) (lacks error) {
-	if h.smbd() == nil { // names cannot be resolved before the server has its SID and winbindd runs
-		h.granted = map[string]grant{}
+func (in *instance) applyPrivileges(ctx context.Context, wanted []admin.SMBGrant) (lacks error) {
+	if in.smbd() == nil { // names cannot be resolved before the server has its SID and winbindd runs
+		in.granted = map[string]grant{}
 		return os.RemoveAll(privilegesFile)
 	}
 	var revoked []grant
-	for _, g := range h.granted {
-		if !h.stillGranted(g, wanted) {
+	for _, g := range in.granted {
+		if !in.stillGranted(g, wanted) {
 			revoked = append(revoked, g)
 		}
 	}
@@ -45,42 +45,42 @@ func (h *head) applyPrivileges(ctx context.Context, wanted []admin.SMBGrant) (la
 		if _, err := tool(ctx, eraseTool, "--configfile="+confFile, "--persistent", privilegesFile, "erase"); err != nil {
 			return fmt.Errorf("cannot revoke SMB privileges: %w", err)
 		}
-		clear(h.granted)
-		h.revoked = append(h.revoked, revoked...)
+		clear(in.granted)
+		in.revoked = append(in.revoked, revoked...)
 	}
 	if _, err := exec.LookPath(eraseTool); err != nil && len(wanted) > 0 {
 		return fmt.Errorf("cannot grant SMB privileges, because they could not be revoked: install the package with Samba's %s", eraseTool)
 	}
 	for _, g := range wanted {
-		if slices.Equal(h.granted[g.Name].Privileges, g.Privileges) {
+		if slices.Equal(in.granted[g.Name].Privileges, g.Privileges) {
 			continue
 		}
-		if err := h.grant(ctx, g); err != nil {
+		if err := in.grant(ctx, g); err != nil {
 			lacks = errors.Join(lacks, fmt.Errorf("cannot grant privileges to %s: %w; create the account on every gateway, or run `ashlar smb privilege revoke '%[1]s'`", g.Name, err))
 		}
 	}
-	if len(h.revoked) == 0 {
+	if len(in.revoked) == 0 {
 		return lacks
 	}
-	err := h.endSessions(ctx, func(s session) bool {
-		return slices.ContainsFunc(h.revoked, func(g grant) bool { return g.covers(ctx, s.uid) })
+	err := in.endSessions(ctx, func(s session) bool {
+		return slices.ContainsFunc(in.revoked, func(g grant) bool { return g.covers(ctx, s.uid) })
 	})
 	if err == nil {
-		h.revoked = nil
+		in.revoked = nil
 	}
 	return errors.Join(lacks, err)
 }
 
 // stillGranted reports whether the same account is to keep all privileges of g.
-func (h *head) stillGranted(g grant, wanted []admin.SMBGrant) bool {
-	if uid, local := h.accounts[g.Name]; local && strconv.Itoa(int(uid)) != g.id {
+func (in *instance) stillGranted(g grant, wanted []admin.SMBGrant) bool {
+	if uid, local := in.accounts[g.Name]; local && strconv.Itoa(int(uid)) != g.id {
 		return false
 	}
 	i := slices.IndexFunc(wanted, func(w admin.SMBGrant) bool { return w.Name == g.Name })
 	return i >= 0 && !slices.ContainsFunc(g.Privileges, func(p string) bool { return !slices.Contains(wanted[i].Privileges, p) })
 }
 
-func (h *head) grant(ctx context.Context, g admin.SMBGrant) error {
+func (in *instance) grant(ctx context.Context, g admin.SMBGrant) error {
 	if err := g.Check(); err != nil { // a later release may have written it
 		return err
 	}
@@ -99,10 +99,10 @@ func (h *head) grant(ctx context.Context, g admin.SMBGrant) error {
 	case isGroup:
 		name = `Unix Group\` + name
 	default:
-		name = h.server.Name + `\` + name
+		name = in.server.Name + `\` + name
 	}
 	if _, err = tool(ctx, append([]string{"net", "-s", confFile, "sam", "rights", "grant", name}, g.Privileges...)...); err == nil {
-		h.granted[g.Name] = grant{g, fields[2]}
+		in.granted[g.Name] = grant{g, fields[2]}
 	}
 	return err
 }

@@ -58,8 +58,8 @@ const probeConf = written + `[global]
 	root postexec =
 `
 
-func (h *head) writeProbeShare() error {
-	return errors.Join(openDirs(probeDir, probeConfDir), h.write(filepath.Join(probeConfDir, probeAddr), probeConf, 0o644))
+func (in *instance) writeProbeShare() error {
+	return errors.Join(openDirs(probeDir, probeConfDir), in.write(filepath.Join(probeConfDir, probeAddr), probeConf, 0o644))
 }
 
 // smbdOpensShare logs in and opens probeShare.

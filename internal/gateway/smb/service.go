@@ -107,11 +107,11 @@ func (s *Service) run(ctx context.Context) {
 			if s.state.Load() == nil {
 				s.say(state.SMBHead{}, nil)
 			}
-			h := newHead(s)
-			if err := h.run(ctx); ctx.Err() == nil {
-				s.say(state.SMBHead{SambaVersion: h.build.Version}, err)
+			in := newInstance(s)
+			if err := in.run(ctx); ctx.Err() == nil {
+				s.say(state.SMBHead{SambaVersion: in.build.Version}, err)
 			}
-			h.stop()
+			in.stop()
 			again = time.After(againAfter)
 		}
 		if s.Known() && !s.enabled() {

@@ -40,14 +40,14 @@ func TestAPasswordIsKeptAsItsHashUnderTheSecret(t *testing.T) {
 	}
 }
 
-func TestStatusTellsWhatEachHeadLacks(t *testing.T) {
+func TestStatusTellsWhatEachGatewayLacks(t *testing.T) {
 	ctx, docs := t.Context(), new(documenttest.Memory)
 	check(t, admin.PutSMBUser(ctx, docs, []byte("secret"), "alice", "password"))
 	all, err := admin.ReadSMB(ctx, docs)
 	check(t, err)
 	cases := []struct {
-		head state.SMBHead
-		want string
+		instance state.SMBHead
+		want     string
 	}{
 		{state.SMBHead{Gateway: "a", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 1}}, "serves: ."},
 		{state.SMBHead{Gateway: "b", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 2}}, "2 on this gateway and 1 on another"},
@@ -59,8 +59,8 @@ func TestStatusTellsWhatEachHeadLacks(t *testing.T) {
 	}
 	var gateways []admin.GatewayInfo
 	for _, c := range cases {
-		check(t, state.PutSMBHead(ctx, docs, c.head))
-		gateways = append(gateways, admin.GatewayInfo{Gateway: admin.Gateway{Name: c.head.Gateway}, Answers: c.head.Gateway != "gone"})
+		check(t, state.PutSMBHead(ctx, docs, c.instance))
+		gateways = append(gateways, admin.GatewayInfo{Gateway: admin.Gateway{Name: c.instance.Gateway}, Answers: c.instance.Gateway != "gone"})
 	}
 	st, err := ReadStatus(ctx, docs, gateways)
 	check(t, err)

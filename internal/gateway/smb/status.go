@@ -41,7 +41,7 @@ const (
 
 // ReadStatus asks the masters what gateways have said.
 func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admin.GatewayInfo) (*Status, error) {
-	heads, err := state.ReadSMBHeads(ctx, docs)
+	statuses, err := state.ReadSMBHeads(ctx, docs)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admi
 		return nil, err
 	}
 	st, numbers := &Status{all.Server, []GatewayStatus{}}, map[string]uint32{}
-	for _, h := range heads {
+	for _, h := range statuses {
 		i := slices.IndexFunc(gateways, func(g admin.GatewayInfo) bool { return g.Name == h.Gateway })
 		g := GatewayStatus{h.Gateway, Serves, h.Problem, h.SambaVersion, h.Serves && h.Edition != all.Edition, h.Accounts}
 		switch {

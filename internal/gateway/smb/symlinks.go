@@ -30,12 +30,12 @@ func denyLink(volume, name string) error {
 }
 
 // denyLinks protects the paths of shares, in addition to the paths that Samba may still be serving.
-func (h *head) denyLinks(shares []admin.Share) (err error) {
+func (in *instance) denyLinks(shares []admin.Share) (err error) {
 	for _, s := range shares {
-		h.protected[s.Source()] = s
+		in.protected[s.Source()] = s
 	}
-	for volume, patterns := range deniedLinks(slices.Collect(maps.Values(h.protected))) {
-		err = errors.Join(err, h.write(deniedLinksFile(volume), patterns, 0o600))
+	for volume, patterns := range deniedLinks(slices.Collect(maps.Values(in.protected))) {
+		err = errors.Join(err, in.write(deniedLinksFile(volume), patterns, 0o600))
 	}
 	return err
 }

@@ -129,10 +129,10 @@ func (c *versionClaim) release() {
 var mixedVersions = regexp.MustCompile(`(?im)^[\s\x{feff}]*allow *unsafe *cluster *upgrade\s*=\s*(yes|true|on|1)\s*$`)
 
 // claimVersion claims the installed version, unless the administrator allows mixed versions.
-func (h *head) claimVersion(ctx context.Context) error {
-	extra, err := h.extra()
+func (in *instance) claimVersion(ctx context.Context) error {
+	extra, err := in.extra()
 	if err == nil && !mixedVersions.MatchString(extra) {
-		h.version, err = claimVersion(ctx, h.cluster, h.build.Version)
+		in.version, err = claimVersion(ctx, in.cluster, in.build.Version)
 	}
 	return err
 }

@@ -18,21 +18,21 @@ import (
 // Samba looks at who may do what when a client connects. Who may do less than before has to connect again.
 
 // withdraw disconnects the clients that a change of a share has taken rights from.
-func (h *head) withdraw(ctx context.Context, was *admin.Share, shares []admin.Share) error {
+func (in *instance) withdraw(ctx context.Context, was *admin.Share, shares []admin.Share) error {
 	switch message := closing(was, shares); {
 	case message == "":
 		return nil
 	case was.IsHomes():
 		// Each smbd process copies [homes] at login, and keeps the copy when it reloads the configuration.
-		return h.endSessions(ctx, func(session) bool { return true })
+		return in.endSessions(ctx, func(session) bool { return true })
 	default:
-		return h.control(ctx, message, was.Name)
+		return in.control(ctx, message, was.Name)
 	}
 }
 
 // endSessions closes the connections to this gateway that have a matching session.
-func (h *head) endSessions(ctx context.Context, matches func(session) bool) error {
-	smbd := h.smbd()
+func (in *instance) endSessions(ctx context.Context, matches func(session) bool) error {
+	smbd := in.smbd()
 	if smbd == nil {
 		return nil
 	}
@@ -69,9 +69,9 @@ func closing(was *admin.Share, shares []admin.Share) string {
 }
 
 // logOut ends the connections of those who are users no more.
-func (h *head) logOut(ctx context.Context, users []admin.SMBUser) error {
-	maps.Copy(h.admitted, h.accounts)
-	gone := maps.Clone(h.admitted)
+func (in *instance) logOut(ctx context.Context, users []admin.SMBUser) error {
+	maps.Copy(in.admitted, in.accounts)
+	gone := maps.Clone(in.admitted)
 	for _, u := range users {
 		delete(gone, u.Name)
 	}
@@ -85,7 +85,7 @@ func (h *head) logOut(ctx context.Context, users []admin.SMBUser) error {
 				_, _ = tool(ctx, "smbcontrol", "-s", confFile, "--", s.process, "shutdown") // or another gateway has ended it
 			}
 		}
-		delete(h.admitted, name)
+		delete(in.admitted, name)
 	}
 	return nil
 }

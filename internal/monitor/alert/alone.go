@@ -85,11 +85,11 @@ func (s *Service) refresh(ctx context.Context) error {
 		return err
 	}
 	d := s.alone
-	d.changed = d.changed || !reflect.DeepEqual(c.docs, s.conf.docs) || !slices.Equal(sum.Couriers, d.Couriers)
+	d.changed = d.changed || !reflect.DeepEqual(c.docs, s.conf.docs) || !slices.Equal(sum.Relays, d.Relays)
 	for _, q := range c.Silences {
 		d.changed = d.changed || (sum.left(q) > 0) != (d.left(q) > 0)
 	}
-	s.conf, d.Couriers, d.Left = c, sum.Couriers, sum.Left
+	s.conf, d.Relays, d.Left = c, sum.Relays, sum.Left
 	return nil
 }
 
@@ -131,8 +131,8 @@ func (s *Service) yields(ctx context.Context) bool {
 		return false
 	}
 	others := s.others(s.alone)
-	courier := len(others) < len(s.alone.Couriers)
+	relay := len(others) < len(s.alone.Relays)
 	return slices.ContainsFunc(canvass(ctx, s.node.Cluster, others, wire.RiskNoLeader), func(a answer) bool {
-		return a.err == nil && (a.Done || a.UnderWay && (!courier || a.Name < s.node.Name))
+		return a.err == nil && (a.Done || a.UnderWay && (!relay || a.Name < s.node.Name))
 	})
 }

@@ -39,7 +39,7 @@ func TestAWholeCABundleVerifiesAServerAndIsRemovedWithItsReceiver(t *testing.T) 
 		t.Error("without its bundle, the receiver falls back to the system's CAs")
 	}
 	w.must(conf.LoadBundles(t.Context(), &w.docs))
-	p, err := parseParcel(encode(parcel{conf.Receivers[0], *about("x")}))
+	p, err := parsePayload(encode(payload{conf.Receivers[0], *about("x")}))
 	w.must(err)
 	_, err = (&Node{Secret: func() []byte { return testSecret }}).send(t.Context(), &p.Receiver, &p.Message)
 	w.must(err)

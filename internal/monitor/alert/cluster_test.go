@@ -54,7 +54,7 @@ type testNode struct {
 func inWorld(t *testing.T, f func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, dir: t.TempDir(), nodes: map[string]*testNode{}, leader: "n1", got: map[string][]Message{}}
-		w.look.Couriers = []Courier{{"n1", "n1"}, {"n2", "n2"}, {"n3", "n3"}}
+		w.look.Relays = []Relay{{"n1", "n1"}, {"n2", "n2"}, {"n3", "n3"}}
 		for name := range skews {
 			w.start(name)
 		}
@@ -82,7 +82,7 @@ func (w *world) start(name string) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var wg sync.WaitGroup
 	n := &testNode{world: w, name: name, stop: func() { cancel(); wg.Wait() }}
-	n.service = New(Node{Courier: Courier{name, name}, Cluster: n, ClusterID: "c", File: filepath.Join(w.dir, name),
+	n.service = New(Node{Relay: Relay{name, name}, Cluster: n, ClusterID: "c", File: filepath.Join(w.dir, name),
 		Wall: func() time.Time { return time.Now().Add(skews[name]) }, Logger: slog.New(slog.DiscardHandler)})
 	n.service.send = n.send
 	w.do(func() { w.nodes[name] = n })
@@ -230,14 +230,14 @@ func risk(severity, kind, subject, node string) wire.Risk {
 }
 
 var (
-	oneCopy = risk("at risk", wire.RiskGroupsOneCopy, "", "")
-	noCopy  = risk("unavailable", wire.RiskGroupsUnavailable, "", "")
-	full    = risk("degraded", wire.RiskDiskFull, "7", "n3")
-	failed  = risk("warning", wire.RiskDiskFailed, "4", "n2")
+	oneReplica = risk("at risk", wire.RiskGroupsOneCopy, "", "")
+	noReplica  = risk("unavailable", wire.RiskGroupsUnavailable, "", "")
+	full       = risk("degraded", wire.RiskDiskFull, "7", "n3")
+	failed     = risk("warning", wire.RiskDiskFailed, "4", "n2")
 )
 
 // lost is what status says when a node is, and more.
 func lost(node string, more ...wire.Risk) []wire.Risk {
-	return append(more, oneCopy, risk("at risk", wire.RiskMastersNoSpare, "", ""), risk("warning", wire.RiskMasterDown, node, node),
+	return append(more, oneReplica, risk("at risk", wire.RiskMastersNoSpare, "", ""), risk("warning", wire.RiskMasterDown, node, node),
 		risk("warning", wire.RiskNodeDown, node, node), risk("warning", wire.RiskGatewaySilent, node, node))
 }

@@ -176,7 +176,7 @@ func (c *Config) Add(ctx context.Context, s Store, secret []byte, r *Receiver, c
 	}
 	old, _ := c.Receiver(r.Name)
 	if oldCred, err := old.Unseal(secret); err == nil && oldCred == cred && r.Prepare(secret, cred) == nil {
-		if r.ID, r.Bundle, r.Sealed = old.ID, old.Bundle, old.Sealed; reflect.DeepEqual(r, old) { // nothing would change
+		if r.ID, r.Bundle, r.Encrypted = old.ID, old.Bundle, old.Encrypted; reflect.DeepEqual(r, old) { // nothing would change
 			return nil
 		}
 	}

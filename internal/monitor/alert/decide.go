@@ -27,7 +27,7 @@ type Look struct {
 	// Owners has the gateway of each floating address, "" for none.
 	Owners map[string]string
 	// Relays are the nodes that can deliver messages. The list does not depend on the leader.
-	Couriers []Courier
+	Relays []Relay
 }
 
 // instant is a time of a state's clock.
@@ -50,9 +50,9 @@ type alertState struct {
 
 // summary is the part of the leader's state that all nodes read.
 type summary struct {
-	Left     map[uint64]time.Duration `json:"left,omitempty"`    // by Silence.ID
-	Failing  map[uint64]string        `json:"failing,omitempty"` // by Receiver.ID
-	Couriers []Courier                `json:"couriers,omitempty"`
+	Left    map[uint64]time.Duration `json:"left,omitempty"`    // by Silence.ID
+	Failing map[uint64]string        `json:"failing,omitempty"` // by Receiver.ID
+	Relays  []Relay                  `json:"couriers,omitempty"`
 }
 
 // letter is a message that has not reached its receiver yet.

@@ -96,16 +96,16 @@ func (m *Message) fill(items []Item, moves []Move) {
 }
 
 // shorten leaves so many moves, and so many details of alerts. What is unavailable is no detail.
-func (m *Message) shorten(room int) {
-	keep := min(len(m.Moves), max(room, 1))
+func (m *Message) shorten(limit int) {
+	keep := min(len(m.Moves), max(limit, 1))
 	m.Moves, m.Omitted = m.Moves[:keep], m.Omitted+len(m.Moves)-keep
 	for i := range m.Alerts {
 		var kept []wire.Risk
 		for j, p := range m.Alerts[i].Problems {
-			if room--; room < 0 {
+			if limit--; limit < 0 {
 				p.Next, p.Runbook = "", ""
 			}
-			if room >= 0 || j == 0 || unreadable(p) {
+			if limit >= 0 || j == 0 || unreadable(p) {
 				kept = append(kept, p)
 			} else {
 				m.Omitted++

@@ -45,7 +45,7 @@ type Receiver struct {
 	// Bundle is set if Authorities is stored below bundlePrefix.
 	Bundle bool `json:"ca_bundle,omitempty"`
 	// Encrypted is Credentials in JSON, encrypted and bound to Server.
-	Sealed []byte `json:"sealed,omitempty"`
+	Encrypted []byte `json:"sealed,omitempty"`
 
 	To    []string `json:"to,omitempty"`
 	From  string   `json:"from,omitempty"`  // "": ashlar at the host that sends
@@ -111,11 +111,11 @@ func (r *Receiver) Prepare(secret []byte, cred Credentials) (err error) {
 	if r.Authorities, err = certificatesOf(r.Authorities); err != nil {
 		return err
 	}
-	return r.seal(secret, cred)
+	return r.encrypt(secret, cred)
 }
 
 // encrypt checks r, and stores its encrypted credentials. No error shows them.
-func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
+func (r *Receiver) encrypt(secret []byte, cred Credentials) (err error) {
 	if max(len(cred.URL), len(cred.Password)) > CredentialMax || strings.ContainsFunc(cred.URL+cred.Password, unicode.IsControl) {
 		return fmt.Errorf("a URL, password or token must be one line of at most %d bytes", CredentialMax)
 	}
@@ -132,16 +132,16 @@ func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
 	if err := r.check(); err != nil || cred == (Credentials{}) {
 		return err
 	}
-	r.Sealed = vault.New(secret, vault.AlertReceiver).Seal(r.Server, encode(cred))
+	r.Encrypted = vault.New(secret, vault.AlertReceiver).Seal(r.Server, encode(cred))
 	return nil
 }
 
 // Unseal decrypts the credentials of r.
 func (r *Receiver) Unseal(secret []byte) (cred Credentials, err error) {
-	if r.Sealed == nil {
+	if r.Encrypted == nil {
 		return cred, nil
 	}
-	b, err := vault.New(secret, vault.AlertReceiver).Open(r.Server, r.Sealed)
+	b, err := vault.New(secret, vault.AlertReceiver).Open(r.Server, r.Encrypted)
 	if err != nil || json.Unmarshal(b, &cred) != nil {
 		return cred, errors.New("cannot decrypt the receiver's credentials, which were encrypted with another cluster secret or for another server: remove the receiver and add it again")
 	}

@@ -29,7 +29,7 @@ func about(what string) *Message {
 func send(t *testing.T, n Node, r Receiver, cred Credentials, m *Message, problem string) (done bool) {
 	t.Helper()
 	r.Name, n.Secret = "r", func() []byte { return testSecret }
-	if err := r.seal(testSecret, cred); err != nil {
+	if err := r.encrypt(testSecret, cred); err != nil {
 		t.Fatal(err)
 	}
 	done, err := n.send(t.Context(), &r, m)
@@ -79,14 +79,14 @@ func FuzzNoTextBecomesAHeader(f *testing.F) {
 	for _, text := range []string{"x", "x\r\nBcc: c@example.com", "\n\nbody", "=?utf-8?q?=0D=0ABcc:_c?=", strings.Repeat("ü", 900), ">, \xff\x00\u2028"} {
 		r, m := Receiver{Name: "r", Kind: Mail, Server: "mail.invalid:25", TLS: NoTLS, To: []string{"a@example.com"}}, about(text)
 		m.Cluster, m.Node = text, text
-		f.Add(encode(parcel{r, *m}))
+		f.Add(encode(payload{r, *m}))
 		r.From = `"` + text + `" <a@example.com>`
-		f.Add(encode(parcel{r, *m}))
+		f.Add(encode(payload{r, *m}))
 		r.From, m.ID, m.Alerts[0].Severity = "", text, text
-		f.Add(encode(parcel{r, *m}))
+		f.Add(encode(payload{r, *m}))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		p, err := parseParcel(b)
+		p, err := parsePayload(b)
 		if err != nil || p.Receiver.Kind != Mail {
 			return
 		}
@@ -160,7 +160,7 @@ func TestOnlyProgramsOfTheNodesOwnerRun(t *testing.T) {
 	run("link", "symbolic link", os.Symlink(file, filepath.Join(dir, "link")))
 	run("sms", "other users can modify", os.Chmod(file, 0o775))
 	run("sms", "other users can modify", os.Chmod(file, 0o755), os.Chmod(dir, 0o777))
-	r, _ := New(n).Deliver(t.Context(), &wire.DeliverAlert{JSON: encode(parcel{Receiver{Name: "r", Kind: Program, Program: "../" + ProgramsDir + "/sms"}, *m})})
+	r, _ := New(n).Deliver(t.Context(), &wire.DeliverAlert{JSON: encode(payload{Receiver{Name: "r", Kind: Program, Program: "../" + ProgramsDir + "/sms"}, *m})})
 	if r.Done || !strings.Contains(r.Problem, "only the name of a file") {
 		t.Errorf("a path is answered %+v", r)
 	}
@@ -171,7 +171,7 @@ func TestOnlyProgramsOfTheNodesOwnerRun(t *testing.T) {
 
 func TestCredentialsGoToTheirServerOnly(t *testing.T) {
 	r := Receiver{Name: "r", Kind: Mail, Server: "a.invalid:25", TLS: StartTLS, User: "u", To: []string{"a@example.com"}}
-	if err := r.seal(testSecret, Credentials{Password: hidden}); err != nil {
+	if err := r.encrypt(testSecret, Credentials{Password: hidden}); err != nil {
 		t.Fatal(err)
 	}
 	r.Server = "b.invalid:25"

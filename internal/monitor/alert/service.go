@@ -35,7 +35,7 @@ type Cluster interface {
 
 // Node is where a Service runs.
 type Node struct {
-	Courier
+	Relay
 	Cluster    Cluster
 	ClusterID  string
 	Secret     func() []byte    // returns the cluster's secrets
@@ -60,10 +60,10 @@ type Service struct {
 	term    uint64
 	stored  []ashlar.Document // of leading
 
-	mu      sync.Mutex
-	errands []*errand
-	speaks  wire.AlertDelivery // whether this node is about to say that there is no leader, or has
-	tries   map[Try]uint64
+	mu         sync.Mutex
+	deliveries []*delivery
+	speaks     wire.AlertDelivery // whether this node is about to say that there is no leader, or has
+	tries      map[Try]uint64
 }
 
 // Try is a sort of attempts to deliver.
@@ -144,8 +144,8 @@ func (s *Service) round(ctx context.Context) error {
 }
 
 // lead is the round of the leader's node. Nothing is sent that is not stored.
-func (s *Service) lead(life context.Context) error {
-	ctx, cancel := context.WithTimeout(life, roundMax)
+func (s *Service) lead(serviceCtx context.Context) error {
+	ctx, cancel := context.WithTimeout(serviceCtx, roundMax)
 	defer cancel()
 	c := s.node.Cluster
 	go whileLeading(ctx, cancel, c)
@@ -161,8 +161,8 @@ func (s *Service) lead(life context.Context) error {
 		s.leading, s.stored, s.term = newDesk(st), docs, look.Term
 	}
 	d := s.leading
-	if !look.Partial && !slices.Equal(d.Couriers, look.Couriers) {
-		d.Couriers, d.changed = look.Couriers, true
+	if !look.Partial && !slices.Equal(d.Relays, look.Relays) {
+		d.Relays, d.changed = look.Relays, true
 	}
 	if s.decide(d, look); d.dirty(&s.conf.Settings) {
 		if err := s.store(ctx, d.alertState); err != nil {
@@ -170,7 +170,7 @@ func (s *Service) lead(life context.Context) error {
 			return err
 		}
 	}
-	s.post(life, d)
+	s.post(serviceCtx, d)
 	return nil
 }
 
@@ -228,7 +228,7 @@ func (s *Service) decide(d *desk, look *Look) {
 	passed := now.Sub(d.last)
 	for _, r := range s.conf.Receivers {
 		if l := d.lines[r.ID]; l != nil && len(l.result) > 0 {
-			s.settle(d, &r, l, <-l.result, d.Clock+passed)
+			s.recordResult(d, &r, l, <-l.result, d.Clock+passed)
 		}
 	}
 	d.decide(s.conf, look, passed, s.blank())
@@ -251,7 +251,7 @@ func (s *Service) unblock(d *desk, r *Receiver) {
 }
 
 // recordResult applies the result of a delivery attempt.
-func (s *Service) settle(d *desk, r *Receiver, l *line, result Result, now instant) {
+func (s *Service) recordResult(d *desk, r *Receiver, l *line, result Result, now instant) {
 	l.result = nil
 	switch {
 	case isRejected(result.Problem):
@@ -294,12 +294,12 @@ func (s *Service) settle(d *desk, r *Receiver, l *line, result Result, now insta
 // post sends each receiver its oldest message, or its heartbeat, if its line is free.
 func (s *Service) post(ctx context.Context, d *desk) {
 	// This node comes last: if it is lost with a message under way, another knows what came of that.
-	couriers := append(s.others(d), s.node.Courier)
+	relays := append(s.others(d), s.node.Relay)
 	for _, r := range s.conf.Receivers {
 		if d.lines[r.ID] == nil {
 			d.lines[r.ID] = new(line)
 		}
-		l, p := d.lines[r.ID], &parcel{Receiver: r}
+		l, p := d.lines[r.ID], &payload{Receiver: r}
 		switch i := d.next(r.ID); {
 		case l.result != nil || time.Now().Before(l.next) || d.Deferred[r.ID] > d.Clock:
 			continue
@@ -313,13 +313,13 @@ func (s *Service) post(ctx context.Context, d *desk) {
 		result := make(chan Result, 1)
 		l.id, l.result = p.Message.ID, result
 		s.wg.Go(func() {
-			result <- dispatch(ctx, s.node.Cluster, couriers, p)
+			result <- dispatch(ctx, s.node.Cluster, relays, p)
 			s.rouse()
 		})
 	}
 }
 
 // others returns the relays other than this node.
-func (s *Service) others(d *desk) []Courier {
-	return slices.DeleteFunc(slices.Clone(d.Couriers), func(c Courier) bool { return c.Name == s.node.Name })
+func (s *Service) others(d *desk) []Relay {
+	return slices.DeleteFunc(slices.Clone(d.Relays), func(c Relay) bool { return c.Name == s.node.Name })
 }

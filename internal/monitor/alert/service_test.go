@@ -21,7 +21,7 @@ func TestOneEventIsOneMessageAndASecondWhenItIsOver(t *testing.T) {
 			w.t.Errorf("%s\n%s", m.Subject(), m.Text())
 		}
 		w.within(hour)
-		w.wrong(oneCopy) // it is back, and catches up
+		w.wrong(oneReplica) // it is back, and catches up
 		w.within(10 * minute)
 		w.wrong(risk("degraded", wire.RiskGroupsDegraded, "", ""))
 		w.within(10 * minute)
@@ -36,7 +36,7 @@ func TestOneEventIsOneMessageAndASecondWhenItIsOver(t *testing.T) {
 
 func TestAnEffectThatIsSeenFirstFindsItsCause(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.wrong(oneCopy)
+		w.wrong(oneReplica)
 		w.pass(5 * second)
 		w.wrong(append(lost("n3"), risk("degraded", wire.RiskNodeSilent, "n2", "n2"))...)
 		w.pass(5 * second)
@@ -68,7 +68,7 @@ func TestWhatComesTogetherIsToldTogetherAndAgainIfItGetsWorse(t *testing.T) {
 		w.pass(10 * second)
 		w.wrong(lost("n3", failed)...)
 		w.within(hour, "node/n3 begins, disk/4 begins")
-		w.wrong(lost("n3", failed, noCopy)...)
+		w.wrong(lost("n3", failed, noReplica)...)
 		w.within(hour, "disk/4 worse")
 		w.wrong(failed)
 		w.within(hour, "node/n3 over")
@@ -165,7 +165,7 @@ func TestASilenceLastsItsTimeWhoeverLeads(t *testing.T) {
 			}
 			w.within(4*minute, "node/n3 begins")
 			w.elect("n2")
-			w.wrong(lost("n3", noCopy)...)
+			w.wrong(lost("n3", noReplica)...)
 			w.within(minute, "node/n3 worse")
 		})
 	}
@@ -176,7 +176,7 @@ func TestASilenceHidesNothingElse(t *testing.T) {
 		w.silence("n3", 9*hour)
 		w.wrong(lost("n3")...)
 		w.within(hour)
-		w.wrong(lost("n3", noCopy)...)
+		w.wrong(lost("n3", noReplica)...)
 		w.within(minute, "node/n3 begins")
 		w.wrong(lost("n3", failed)...)
 		w.within(minute, "disk/4 begins")
@@ -382,7 +382,7 @@ func FuzzDocuments(f *testing.F) {
 	f.Fuzz(func(t *testing.T, stored, doc []byte) {
 		conf := configOf([]ashlar.Document{{Name: settingsName, Value: doc}, {Name: receiverPrefix + "r", Version: 1, Value: doc}, {Name: silencePrefix + "s", Value: doc}})
 		s := parseState(stored)
-		for _, problems := range [][]wire.Risk{lost("n1"), {oneCopy}, nil, nil} {
+		for _, problems := range [][]wire.Risk{lost("n1"), {oneReplica}, nil, nil} {
 			s.decide(conf, &Look{Problems: problems}, hour, Message{})
 		}
 		if back := parseState(encode(s)); back.Clock != s.Clock {

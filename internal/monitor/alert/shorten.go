@@ -23,8 +23,8 @@ func (m *Message) versions() iter.Seq[*Message] {
 		}
 		v := *m
 		v.Alerts = slices.Clone(m.Alerts)
-		for _, room := range []int{detailsMax / 4, 0} {
-			if v.shorten(room); !yield(&v) {
+		for _, limit := range []int{detailsMax / 4, 0} {
+			if v.shorten(limit); !yield(&v) {
 				return
 			}
 		}

@@ -166,7 +166,7 @@ func Describe(ctx context.Context, from ashlar.DocumentReader) (*Overview, error
 	}
 	o := &Overview{c.Settings, []ReceiverStatus{}, []Silence{}, []Status{}}
 	for _, r := range c.Receivers {
-		r.Sealed = nil
+		r.Encrypted = nil
 		o.Receivers = append(o.Receivers, ReceiverStatus{r, s.waiting(r.ID), s.Failing[r.ID]})
 	}
 	for _, q := range c.Silences {

@@ -16,8 +16,8 @@ func checkAlerts(ctx context.Context, c *admin.Conn, _ *Report) ([]wire.Risk, er
 
 // ForAlerts returns what alerts are decided by.
 func (r *Report) ForAlerts() *alert.Look {
-	all := r.Couriers()
-	l := &alert.Look{Term: r.Term, Partial: r.Partial, Owners: map[string]string{}, Couriers: all[:min(len(all), alert.CouriersMax)]}
+	all := r.Relays()
+	l := &alert.Look{Term: r.Term, Partial: r.Partial, Owners: map[string]string{}, Relays: all[:min(len(all), alert.RelaysMax)]}
 	for _, p := range r.Problems {
 		p.Runbook = RunbookURL(p.Kind)
 		l.Problems = append(l.Problems, p)
@@ -32,16 +32,16 @@ func (r *Report) ForAlerts() *alert.Look {
 
 // Relays lists all nodes: first the masters, then the gateways, which most likely reach other networks, then the
 // others.
-func (r *Report) Couriers() (all []alert.Courier) {
+func (r *Report) Relays() (all []alert.Relay) {
 	add := func(name, addr string) {
-		if !slices.ContainsFunc(all, func(c alert.Courier) bool { return c.Name == name }) {
-			all = append(all, alert.Courier{Name: name, Addr: addr})
+		if !slices.ContainsFunc(all, func(c alert.Relay) bool { return c.Name == name }) {
+			all = append(all, alert.Relay{Name: name, Addr: addr})
 		}
 	}
 	for _, m := range r.Masters {
 		add(m.Name, m.Addr)
 	}
-	slices.SortFunc(all, func(a, b alert.Courier) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(all, func(a, b alert.Relay) int { return strings.Compare(a.Name, b.Name) })
 	for _, g := range r.Gateways {
 		add(g.Name, g.Addr)
 	}

@@ -89,13 +89,13 @@ func (s *Screen) fit(f *Frame, width, height int) []line {
 }
 
 // share deals lines out to sections, in turn, as long as they have rows.
-func share(parts []section, room int) []int {
+func share(parts []section, rows int) []int {
 	out := make([]int, len(parts))
-	for range room {
+	for range rows {
 		for i, p := range parts {
-			if room > 0 && out[i] < len(p.rows) {
+			if rows > 0 && out[i] < len(p.rows) {
 				out[i]++
-				room--
+				rows--
 			}
 		}
 	}

@@ -42,7 +42,7 @@ func TestDamageToOneCopyOfTheFileLosesNoRevocation(t *testing.T) {
 			if err != nil || ring.Credential() == nil || !ring.Trust().SecretRetired {
 				t.Fatalf("%s %s: the certificate or the revocation is lost: %v", name, what, err)
 			}
-			if must(t, NewKeeper(KeeperConfig{File: file, Ring: ring}).save()); (Machine{}).mirroredText(file) == nil {
+			if must(t, NewRenewer(RenewerConfig{File: file, Ring: ring}).save()); (Machine{}).mirroredText(file) == nil {
 				t.Errorf("%s %s: the file was not rewritten", name, what)
 			}
 		}

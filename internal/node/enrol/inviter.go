@@ -74,7 +74,7 @@ type leaderView struct {
 
 // Invite makes a node's server handle wire.MakeToken and wire.Join. report adds to the event log. The renewer must not
 // be running yet.
-func Invite(s *rpc.Server, node *config.Serve, k *Keeper, conn *admin.Conn, report func(context.Context, wire.Event)) {
+func Invite(s *rpc.Server, node *config.Serve, k *Renewer, conn *admin.Conn, report func(context.Context, wire.Event)) {
 	i := &inviter{node: node, ring: k.conf.Ring, leader: k.conf.Leader, conn: conn, report: report, tokens: map[wire.KeyID]*invitation{}}
 	i.refresh, k.invited = func(ctx context.Context) (*wire.TrustUpdate, error) { return k.sync(ctx, 0) }, i.uncertified
 	s.Handle((*wire.MakeToken)(nil).Kind(), i.makeToken)

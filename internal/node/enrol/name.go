@@ -69,7 +69,7 @@ func (i *inviter) checkName(ctx context.Context, name string) error {
 }
 
 // CheckName has the node that created the token run CheckName. It does not use up the token.
-func (g *Guest) CheckName(ctx context.Context, name string) error {
-	_, err := g.ask(ctx, &wire.Join{Name: name})
+func (j *Joiner) CheckName(ctx context.Context, name string) error {
+	_, err := j.ask(ctx, &wire.Join{Name: name})
 	return err
 }

@@ -30,8 +30,8 @@ func (o *Config) checkEncryption(ctx context.Context, s *config.Serve, secretFil
 
 func (o *Config) requiresEncryption(ctx context.Context, s *config.Serve) (bool, error) {
 	switch {
-	case o.Guest != nil:
-		rules, err := o.Guest.Rules(ctx)
+	case o.Joiner != nil:
+		rules, err := o.Joiner.Rules(ctx)
 		return rules.EncryptionRequired, err
 	case o.Join == "":
 		return false, nil

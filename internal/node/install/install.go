@@ -43,7 +43,7 @@ type Config struct {
 	// Join is a token or the client file of an existing cluster. It is empty for a new cluster.
 	Join string
 	// Joiner must be set if Join is a token.
-	Guest *enrol.Guest
+	Joiner *enrol.Joiner
 }
 
 // Result names the cluster and the files that were written.
@@ -86,7 +86,7 @@ func Run(ctx context.Context, o Config) (*Result, error) {
 	if err := o.checkEncryption(ctx, s, r.SecretFile); err != nil {
 		return nil, err
 	}
-	if o.Guest != nil { // after all checks, because it uses up the token
+	if o.Joiner != nil { // after all checks, because it uses up the token
 		if secret, err = o.useToken(ctx, s); err != nil {
 			return nil, err
 		}
@@ -123,7 +123,7 @@ func (o *Config) useToken(ctx context.Context, s *config.Serve) (secret []byte, 
 	if err := o.makeDirs(); err != nil {
 		return nil, err
 	}
-	secret, err = o.Guest.Join(ctx, s.Name, file)
+	secret, err = o.Joiner.Join(ctx, s.Name, file)
 	return secret, cmderr.Hintf(err, "to create a new token, run `ashlar node token` on an existing node")
 }
 
@@ -256,8 +256,8 @@ func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
 	if o.ClusterID != "" {
 		return nil, cmderr.Usagef("--cluster-id needs --masters; with --join, the node gets the ID of the cluster that it joins")
 	}
-	if o.Guest != nil {
-		s.Cluster, s.Masters = o.Guest.Cluster, firstMasters(o.Guest.Masters, o.Name)
+	if o.Joiner != nil {
+		s.Cluster, s.Masters = o.Joiner.Cluster, firstMasters(o.Joiner.Masters, o.Name)
 		return nil, nil
 	}
 	if _, err := os.Stat(o.Join); errors.Is(err, fs.ErrNotExist) {

@@ -12,12 +12,12 @@ import (
 // Learners and a replacement can give a cluster more masters than a configuration file may name.
 func TestANodeJoinsAClusterWithMoreThanFiveMasters(t *testing.T) {
 	t.Parallel()
-	guest := new(enrol.Guest)
+	joiner := new(enrol.Joiner)
 	for i := range 7 {
-		guest.Masters = append(guest.Masters, config.Master{Name: fmt.Sprint("n", i), Addr: fmt.Sprint("127.0.0.1:950", i)})
+		joiner.Masters = append(joiner.Masters, config.Master{Name: fmt.Sprint("n", i), Addr: fmt.Sprint("127.0.0.1:950", i)})
 	}
-	own := guest.Masters[6]
-	s, _, err := (&Config{Name: own.Name, Join: "token", Guest: guest, Data: t.TempDir()}).serveConfig()
+	own := joiner.Masters[6]
+	s, _, err := (&Config{Name: own.Name, Join: "token", Joiner: joiner, Data: t.TempDir()}).serveConfig()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,8 +18,8 @@ const refusalTimeout = time.Second
 // checkName refuses to join under the name of a running node.
 func (o *Config) checkName(ctx context.Context, s *config.Serve) (err error) {
 	switch {
-	case o.Guest != nil:
-		err = o.Guest.CheckName(ctx, s.Name)
+	case o.Joiner != nil:
+		err = o.Joiner.CheckName(ctx, s.Name)
 	case o.Join != "":
 		err = checkNameWithFile(ctx, o.Join, s)
 	}

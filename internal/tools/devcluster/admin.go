@@ -68,9 +68,9 @@ func (a connAdmin) Enrol(ctx context.Context, name, file string) error {
 	if err != nil {
 		return err
 	}
-	guest, err := enrol.NewGuest(ctx, token)
+	joiner, err := enrol.NewJoiner(ctx, token)
 	if err == nil {
-		_, err = guest.Join(ctx, name, file)
+		_, err = joiner.Join(ctx, name, file)
 	}
 	return err
 }

@@ -141,7 +141,7 @@ func (c *Cluster) Start(ctx context.Context, name string) error {
 	if err := c.startNode(name, func(err error) { died <- err }); err != nil {
 		return err
 	}
-	return c.settled(ctx, name, died)
+	return c.awaitStart(ctx, name, died)
 }
 
 // Add makes a new node and starts it; with master it also joins the
@@ -184,7 +184,7 @@ func (c *Cluster) Add(ctx context.Context, master bool) (Node, error) {
 	if err := c.startNode(n.Name, func(err error) { died <- err }); err != nil {
 		return n, err
 	}
-	return n, c.settled(ctx, n.Name, died)
+	return n, c.awaitStart(ctx, n.Name, died)
 }
 
 func (c *Cluster) addMaster(ctx context.Context, n Node) error {
@@ -197,7 +197,7 @@ func (c *Cluster) addMaster(ctx context.Context, n Node) error {
 }
 
 // awaitStart waits until a node that was just started listens, or has died.
-func (c *Cluster) settled(ctx context.Context, name string, died <-chan error) error {
+func (c *Cluster) awaitStart(ctx context.Context, name string, died <-chan error) error {
 	s, err := Load(c.Dir)
 	if err != nil {
 		return err

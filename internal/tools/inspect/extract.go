@@ -94,7 +94,7 @@ func (s *Scan) extract(ctx context.Context, to Target, f *File, progress func(by
 // source is an open replica.
 type source struct {
 	blocks
-	copy *chunkCopy
+	replica *chunkReplica
 }
 
 // blocks is the part of chunkstore.ChunkFile that an extraction needs.
@@ -109,14 +109,14 @@ type blocks interface {
 // currentUntil returns the last epoch in which a region of the replica is known to have been current.
 func (s source) currentUntil(region int) ashlar.Epoch {
 	if _, _, ok := s.Region(region); !ok {
-		return min(s.copy.synced, s.LastChange(region))
+		return min(s.replica.synced, s.LastChange(region))
 	}
-	return s.copy.synced
+	return s.replica.synced
 }
 
 // openReplicas opens the readable replicas of a chunk. The caller closes them.
-func (s *Scan) openCopies(f *File, copies []*chunkCopy, files *[]vfs.File) (open []source) {
-	for _, c := range copies {
+func (s *Scan) openReplicas(f *File, replicas []*chunkReplica, files *[]vfs.File) (open []source) {
+	for _, c := range replicas {
 		stripes := &stripeBuffer{from: &s.stripes}
 		if !c.orphan.IsZero() {
 			if info, err := s.stripes.Describe(c.orphan); err == nil && c.size == f.chunkSize {
@@ -148,9 +148,9 @@ func (s *Scan) extractPart(w *runs, f *File, p *Part) error {
 			_ = r.Close()
 		}
 	}()
-	levels := [][]source{s.openCopies(f, p.copies, &files)}
+	levels := [][]source{s.openReplicas(f, p.replicas, &files)}
 	for _, u := range p.under {
-		levels = append(levels, s.openCopies(f, u.copies, &files))
+		levels = append(levels, s.openReplicas(f, u.replicas, &files))
 	}
 	if len(levels[0]) == 0 {
 		f.lost(p, 0, f.chunkSize)
@@ -196,7 +196,7 @@ func rankRegion(open []source, region int) []source {
 // extractBlock writes a block from the first replica that has it intact, in the topmost layer that contains it.
 func (f *File) extractBlock(w *runs, p *Part, levels [][]source, b int, buf []byte) error {
 	off := uint32(b) * ashlar.BlockSize
-	at := offsetOf(&p.copies[0].origin, f.chunkSize, p.Index, off)
+	at := offsetOf(&p.replicas[0].origin, f.chunkSize, p.Index, off)
 	if at >= f.Size {
 		return nil
 	}
@@ -211,7 +211,7 @@ func (f *File) extractBlock(w *runs, p *Part, levels [][]source, b int, buf []by
 		if i > 0 {
 			f.Result.Mended += n
 		}
-		if _, _, intact := c.Region(int(off / ashlar.RegionSize)); !c.copy.current || !intact {
+		if _, _, intact := c.Region(int(off / ashlar.RegionSize)); !c.replica.current || !intact {
 			f.Result.Stale += n
 		}
 		switch c.State(b) {
@@ -228,7 +228,7 @@ func (f *File) extractBlock(w *runs, p *Part, levels [][]source, b int, buf []by
 // lost notes that a range of a chunk is nowhere whole.
 func (f *File) lost(p *Part, off, n uint32) {
 	for end := off + n; off < end; off += ashlar.BlockSize {
-		at := offsetOf(&p.copies[0].origin, f.chunkSize, p.Index, off)
+		at := offsetOf(&p.replicas[0].origin, f.chunkSize, p.Index, off)
 		if at >= f.Size {
 			continue
 		}

@@ -77,7 +77,7 @@ type Part struct {
 	Disks []string `json:"disks"`
 	Stale bool     `json:"stale,omitempty"`
 
-	copies []*chunkCopy
+	replicas []*chunkReplica
 	// under are the chunks of the layers below that show where this one is absent,
 	// the nearest first; borrowed is one of those itself.
 	under    []*Part
@@ -90,18 +90,18 @@ type Part struct {
 // go to lost+found.
 func (s *Scan) Files(stale bool) []*File {
 	byLayer := map[ashlar.LayerID]*File{}
-	for id, copies := range s.copies {
+	for id, replicas := range s.replicas {
 		f := byLayer[id.layer]
 		if f == nil {
 			f = newFile(id.layer)
 			byLayer[id.layer] = f
 		}
-		p := &Part{Index: id.index, copies: copies, Stale: !copies[0].current}
-		p.Group, p.Disk, p.Epoch = uint32(copies[0].key.Group), copies[0].disk.Dir, uint64(copies[0].epoch)
-		for _, c := range copies {
+		p := &Part{Index: id.index, replicas: replicas, Stale: !replicas[0].current}
+		p.Group, p.Disk, p.Epoch = uint32(replicas[0].key.Group), replicas[0].disk.Dir, uint64(replicas[0].epoch)
+		for _, c := range replicas {
 			p.Disks = append(p.Disks, c.disk.Dir)
 		}
-		if p.Stale && !stale && copies[0].orphan.IsZero() {
+		if p.Stale && !stale && replicas[0].orphan.IsZero() {
 			f.skipped = append(f.skipped, p)
 			continue
 		}
@@ -154,7 +154,7 @@ func (f *File) describe() {
 	var o wire.Origin
 	known, told := 0, int64(math.MinInt64)
 	for _, p := range f.Parts {
-		c := p.copies[0]
+		c := p.replicas[0]
 		f.chunkSize = c.size
 		if !c.orphan.IsZero() {
 			f.OnlyStripes++
@@ -165,11 +165,11 @@ func (f *File) describe() {
 		if p.borrowed && !f.unwritten {
 			continue
 		}
-		for _, x := range p.copies {
+		for _, x := range p.replicas {
 			knows := 0
 			switch {
 			case x.origin.Hint == "":
-			case len(p.under) > 0 && p.under[0].copies[0].origin == x.origin:
+			case len(p.under) > 0 && p.under[0].replicas[0].origin == x.origin:
 				knows = 1
 			default:
 				knows = 2

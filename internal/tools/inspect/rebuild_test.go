@@ -210,7 +210,7 @@ func TestLostRecordsNeitherHideDataNorChangeASize(t *testing.T) {
 	}
 }
 
-func TestWhatNoCopyHasIsNamed(t *testing.T) {
+func TestDataThatNoReplicaHasIsNamed(t *testing.T) {
 	dir := t.TempDir() + "/d"
 	d := openDisk(t, dir)
 	inSync(t, d, 1, 1)

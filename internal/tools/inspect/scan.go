@@ -41,7 +41,7 @@ type Disk struct {
 }
 
 // chunkReplica is one disk's replica of a chunk.
-type chunkCopy struct {
+type chunkReplica struct {
 	disk   *Disk
 	key    chunkstore.Key
 	name   string
@@ -64,7 +64,7 @@ type chunkCopy struct {
 }
 
 // findLostRecords compares the replica's records with its disk's catalog.
-func (c *chunkCopy) findLostRecords(f *chunkstore.ChunkFile) bool {
+func (c *chunkReplica) findLostRecords(f *chunkstore.ChunkFile) bool {
 	synced := c.disk.marks.all || c.disk.marks.excused(c.key) == ""
 	return f.FindLostRecords(synced, c.disk.bounds[c.key])
 }
@@ -80,8 +80,8 @@ type Scan struct {
 	Cluster string  `json:"cluster"`
 	Disks   []*Disk `json:"disks"`
 
-	fs     vfs.FS
-	copies map[chunkID][]*chunkCopy // the best first
+	fs       vfs.FS
+	replicas map[chunkID][]*chunkReplica // the best first
 	// stacks is what lies under layers, as the disk says that was in-sync longest
 	// in the group: in the epoch that stacked has.
 	stacks  map[layerIn]wire.Stacked
@@ -94,7 +94,7 @@ type Scan struct {
 // on the preferred disks, which must be among dirs, count as newer than those on the others.
 func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(chunks int), preferred ...string) (*Scan, error) {
 	s := &Scan{
-		fs: fsys, copies: map[chunkID][]*chunkCopy{}, stacks: map[layerIn]wire.Stacked{}, stacked: map[ashlar.PGID]ashlar.Epoch{},
+		fs: fsys, replicas: map[chunkID][]*chunkReplica{}, stacks: map[layerIn]wire.Stacked{}, stacked: map[ashlar.PGID]ashlar.Epoch{},
 	}
 	seen := map[string]string{}
 	for _, dir := range dirs {
@@ -208,7 +208,7 @@ func (s *Scan) add(d *Disk, name string, k chunkstore.Key, hints map[string]stri
 		return
 	}
 	d.Chunks++
-	x := &chunkCopy{disk: d, key: k, name: name, size: c.Info.ChunkSize, epoch: c.Info.ChangedEpoch, origin: c.Info.Origin, synced: d.synced[k.Group]}
+	x := &chunkReplica{disk: d, key: k, name: name, size: c.Info.ChunkSize, epoch: c.Info.ChangedEpoch, origin: c.Info.Origin, synced: d.synced[k.Group]}
 	if kept, ok := hints[x.origin.Hint]; ok {
 		x.origin.Hint = kept
 	} else {
@@ -223,7 +223,7 @@ func (s *Scan) add(d *Disk, name string, k chunkstore.Key, hints map[string]stri
 	x.lostRecords = x.findLostRecords(c)
 	x.end, x.cover = c.Extent()
 	id := chunkID{k.Layer, k.Index}
-	s.copies[id] = append(s.copies[id], x)
+	s.replicas[id] = append(s.replicas[id], x)
 }
 
 // placedRight tells whether a chunk may lie where it does: it keeps the key that
@@ -240,11 +240,11 @@ func (s *Scan) rank() {
 			best[g] = max(best[g], e)
 		}
 	}
-	for _, list := range s.copies {
+	for _, list := range s.replicas {
 		for _, x := range list {
 			x.current = x.synced == best[x.key.Group]
 		}
-		slices.SortStableFunc(list, func(a, b *chunkCopy) int {
+		slices.SortStableFunc(list, func(a, b *chunkReplica) int {
 			if a.current != b.current {
 				if a.current {
 					return -1

@@ -70,8 +70,8 @@ func (s *Scan) Detached() (chunks int) {
 	for k, e := range s.stacks {
 		frozen[e.Parent], linked[layerIn{k.group, e.Parent}] = true, true
 	}
-	for id, copies := range s.copies {
-		if frozen[id.layer] && !linked[layerIn{copies[0].key.Group, id.layer}] {
+	for id, replicas := range s.replicas {
+		if frozen[id.layer] && !linked[layerIn{replicas[0].key.Group, id.layer}] {
 			chunks++
 		}
 	}
@@ -113,10 +113,10 @@ func (p *Part) end() uint32 {
 // extent returns the end and the cover of the best replica. If that replica has lost records, it prefers an intact
 // replica that was in sync at the chunk's last change.
 func (p *Part) extent() (end, cover uint32) {
-	best := p.copies[0]
-	i := slices.IndexFunc(p.copies, func(c *chunkCopy) bool {
+	best := p.replicas[0]
+	i := slices.IndexFunc(p.replicas, func(c *chunkReplica) bool {
 		return !c.lostRecords && c.synced >= min(best.synced, best.epoch)
 	})
-	c := p.copies[max(i, 0)]
+	c := p.replicas[max(i, 0)]
 	return c.end, c.cover
 }

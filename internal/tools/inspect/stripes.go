@@ -67,8 +67,8 @@ func (s *Scan) addOrphans(ctx context.Context) error {
 			o.disk.Broken++
 			continue
 		}
-		if id := (chunkID{info.Chunk.Layer, info.Chunk.Index}); s.copies[id] == nil {
-			s.copies[id] = []*chunkCopy{{
+		if id := (chunkID{info.Chunk.Layer, info.Chunk.Index}); s.replicas[id] == nil {
+			s.replicas[id] = []*chunkReplica{{
 				disk: o.disk, key: chunkstore.Key{Group: o.id.Group, Layer: id.layer, Index: id.index}, orphan: o.id,
 				size: info.ChunkSize, epoch: o.id.Epoch, end: info.End, cover: info.ChunkSize, origin: info.Origin,
 				mtime: cmp.Or(info.Origin.Mtime, o.written), told: o.written,

@@ -58,7 +58,7 @@ type viewer struct {
 	from netip.Addr
 }
 
-// targetView is a target as somebody sees it.
+// targetView is a target as an initiator sees it.
 type targetView struct {
 	scsi    *scsi.Target
 	units   map[uint8]*unit

@@ -155,8 +155,8 @@ func (q *call) at(h Handle) *call {
 	return q
 }
 
-// seal fills in the placeholders.
-func (q *call) seal(xid uint32) {
+// finish fills in the placeholders.
+func (q *call) finish(xid uint32) {
 	q.SetUint32(0, lastFragment|uint32(q.Len()-4+(len(q.data)+3)&^3))
 	q.SetUint32(4, xid)
 	q.SetUint32(q.count, q.ops)

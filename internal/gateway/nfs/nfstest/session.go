@@ -253,7 +253,7 @@ func (m *mount) createSession(ctx context.Context) (*session, error) {
 		r.Fixed(8) // what is kept, operations
 		s.places = make(chan struct{}, min(r.Uint32(), uint32(m.conf.Slots)))
 		if s.ioMax <= 0 || cap(s.places) == 0 {
-			r.fail(errors.New("the session has no room for calls"))
+			r.fail(errors.New("the session has no slots for calls"))
 		}
 	})
 	return s, err

@@ -61,7 +61,7 @@ func (t *transport) close() {
 // roundTrip sends a call until it is answered.
 func (t *transport) roundTrip(ctx context.Context, q *call) (*reply, error) {
 	xid := t.xid.Add(1)
-	q.seal(xid)
+	q.finish(xid)
 	for {
 		answer := make(chan *reply, 1)
 		c, err := t.send(ctx, xid, q, answer)

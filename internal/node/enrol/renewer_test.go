@@ -53,7 +53,7 @@ func TestANodeThatRunsForYearsRenewsItsCertificateInTime(t *testing.T) {
 			t.Fatal(err)
 		}
 		l, ring := &leader{authority: authority}, trust.NewRing(nil, nil)
-		k := NewKeeper(KeeperConfig{
+		k := NewRenewer(RenewerConfig{
 			File: file, Ring: ring, Leader: l, Logger: slog.New(slog.DiscardHandler),
 			Hosts: func(context.Context) ([]string, error) { return []string{"n1"}, nil },
 		})

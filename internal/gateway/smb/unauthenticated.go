@@ -17,8 +17,8 @@ import (
 const (
 	port = 445
 	// unauthenticatedMax limits the connections without a login. unauthenticatedEvery is how often they are counted.
-	strangersMax   = 256
-	strangersEvery = time.Second
+	unauthenticatedMax   = 256
+	unauthenticatedEvery = time.Second
 	// When a gateway fails, all its clients arrive at once and wait for CTDB. So patientWith connections of each
 	// address may take patientFor counts to log in, regardless of the total.
 	patientWith = 4
@@ -26,7 +26,7 @@ const (
 )
 
 // unauthenticated evicts excess connections without a login, starting with the oldest of the address that has most.
-type strangers struct {
+type unauthenticated struct {
 	// sessions returns the clients' ends of all by which somebody has logged in.
 	sessions func(context.Context) (map[netip.AddrPort]bool, error)
 	seen     map[diag.Conn]int // at how many counts, or admitted
@@ -36,9 +36,9 @@ type strangers struct {
 const admitted = -1
 
 // watchUnauthenticated evicts connections until ctx ends.
-func (s *Service) watchStrangers(ctx context.Context) {
-	all := &strangers{sessions: s.loggedIn}
-	tick := time.NewTicker(strangersEvery)
+func (s *Service) watchUnauthenticated(ctx context.Context) {
+	all := &unauthenticated{sessions: s.loggedIn}
+	tick := time.NewTicker(unauthenticatedEvery)
 	defer tick.Stop()
 	for told := false; ; {
 		select {
@@ -46,7 +46,7 @@ func (s *Service) watchStrangers(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		n, err := all.makeRoom(ctx)
+		n, err := all.evict(ctx)
 		if !told && (n > 0 || err != nil) && ctx.Err() == nil {
 			s.log.Warn("too many SMB connections have not logged in; closing some of them", "ended", n, "err", err)
 		}
@@ -55,12 +55,12 @@ func (s *Service) watchStrangers(ctx context.Context) {
 }
 
 // evict returns how many connections it has closed.
-func (s *strangers) makeRoom(ctx context.Context) (n int, err error) {
+func (u *unauthenticated) evict(ctx context.Context) (n int, err error) {
 	now, err := diag.Connections(func(local netip.AddrPort) bool { return local.Port() == port })
 	if err != nil {
 		return 0, err
 	}
-	oldest, err := s.tooMany(ctx, slices.DeleteFunc(now, func(c diag.Conn) bool { return !c.Established }))
+	oldest, err := u.tooMany(ctx, slices.DeleteFunc(now, func(c diag.Conn) bool { return !c.Established }))
 	for _, c := range oldest {
 		if err := c.Destroy(); err != nil {
 			return n, err
@@ -72,19 +72,19 @@ func (s *strangers) makeRoom(ctx context.Context) (n int, err error) {
 
 // tooMany takes in what connections there are now, and returns those that have to go: none if
 // it is not sure who has logged in.
-func (s *strangers) tooMany(ctx context.Context, now []diag.Conn) ([]diag.Conn, error) {
+func (u *unauthenticated) tooMany(ctx context.Context, now []diag.Conn) ([]diag.Conn, error) {
 	seen := make(map[diag.Conn]int, len(now))
 	var waiting []diag.Conn
 	for _, c := range now {
-		if seen[c] = s.seen[c]; seen[c] != admitted {
+		if seen[c] = u.seen[c]; seen[c] != admitted {
 			seen[c]++
 			waiting = append(waiting, c)
 		}
 	}
-	if s.seen = seen; len(waiting) <= strangersMax {
+	if u.seen = seen; len(waiting) <= unauthenticatedMax {
 		return nil, nil
 	}
-	in, err := s.sessions(ctx)
+	in, err := u.sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (s *strangers) tooMany(ctx context.Context, now []diag.Conn) ([]diag.Conn, 
 		younger[c] = from[c.Remote.Addr()]
 		from[c.Remote.Addr()]++
 	}
-	over := max(0, len(waiting)-strangersMax)
+	over := max(0, len(waiting)-unauthenticatedMax)
 	waiting = slices.DeleteFunc(waiting, func(c diag.Conn) bool { return seen[c] <= patientFor && younger[c] < patientWith })
 	slices.SortStableFunc(waiting, func(a, b diag.Conn) int { return younger[b] - younger[a] })
 	return waiting[:min(over, len(waiting))], nil

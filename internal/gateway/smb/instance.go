@@ -38,7 +38,7 @@ const (
 var errOutdated = errors.New("the SMB configuration has changed")
 
 // instance is one run of Samba, CTDB and their mounts at a gateway. One goroutine uses it.
-type head struct {
+type instance struct {
 	*Service
 	session  ashlar.SessionID
 	server   admin.SMBServer
@@ -65,46 +65,46 @@ type head struct {
 	protected map[string]admin.Share
 }
 
-func newHead(s *Service) *head {
+func newInstance(s *Service) *instance {
 	wanted := s.wanted.Load()
-	return &head{
+	return &instance{
 		Service: s, session: s.cluster.Session(), server: wanted.Server, sid: wanted.ServerSID(s.node.Cluster),
 		mounts: map[string]*mount{}, files: map[string]string{}, admitted: map[string]uint32{}, protected: map[string]admin.Share{},
 	}
 }
 
 // run serves, and returns why it does no more.
-func (h *head) run(ctx context.Context) (err error) {
-	if err := h.inspectSamba(ctx); err != nil {
+func (in *instance) run(ctx context.Context) (err error) {
+	if err := in.inspectSamba(ctx); err != nil {
 		return err
 	}
-	if h.claim, err = claimMachine(ctx, h.build, h.server.Realm != ""); err != nil {
+	if in.claim, err = claimMachine(ctx, in.build, in.server.Realm != ""); err != nil {
 		return err
 	}
-	if err := h.claimVersion(ctx); err != nil {
+	if err := in.claimVersion(ctx); err != nil {
 		return err
 	}
-	if err := h.prepare(ctx); err != nil {
+	if err := in.prepare(ctx); err != nil {
 		return err
 	}
-	if err := h.start(ctx, "ctdbd", ctdbAnswers, withCTDBConfig("ctdbd", "--interactive")...); err != nil {
+	if err := in.start(ctx, "ctdbd", ctdbAnswers, withCTDBConfig("ctdbd", "--interactive")...); err != nil {
 		return err
 	}
-	if err := h.apply(ctx); h.files[confFile] == "" || h.files[usersFile] == "" {
+	if err := in.apply(ctx); in.files[confFile] == "" || in.files[usersFile] == "" {
 		return err // what else is lacking, watch tells
 	}
-	if err := h.setSID(ctx); err != nil {
+	if err := in.setSID(ctx); err != nil {
 		return err
 	}
-	if h.server.Realm != "" {
-		if err := h.startSamba(ctx, "winbindd", winbindAnswers); err != nil {
+	if in.server.Realm != "" {
+		if err := in.startSamba(ctx, "winbindd", winbindAnswers); err != nil {
 			return err
 		}
 	}
-	if err := h.startSamba(ctx, "smbd", smbdAnswers); err != nil {
+	if err := in.startSamba(ctx, "smbd", smbdAnswers); err != nil {
 		return err
 	}
-	if err := h.awaitStart(ctx, smbdOpensShare); err != nil {
+	if err := in.awaitStart(ctx, smbdOpensShare); err != nil {
 		return err
 	}
 	var tasks sync.WaitGroup
@@ -112,27 +112,27 @@ func (h *head) run(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	share := new(shareProbe)
-	h.probes = append(h.probes, share.result)
+	in.probes = append(in.probes, share.result)
 	tasks.Go(func() { share.run(ctx) })
-	tasks.Go(func() { h.watchStrangers(ctx) })
-	return h.watch(ctx)
+	tasks.Go(func() { in.watchUnauthenticated(ctx) })
+	return in.watch(ctx)
 }
 
 // setSID waits for CTDB's recoveries. An instance that gave up would cause another recovery for the other gateways.
-func (h *head) setSID(ctx context.Context) error {
+func (in *instance) setSID(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startMax)
 	defer cancel()
-	_, err := output(command(ctx, "net", "-s", confFile, "setlocalsid", h.sid))
+	_, err := output(command(ctx, "net", "-s", confFile, "setlocalsid", in.sid))
 	return err
 }
 
 // prepare makes the gateway one of CTDB's nodes, and writes what the daemons read.
-func (h *head) prepare(ctx context.Context) error {
-	addr, err := h.enrol(ctx)
+func (in *instance) prepare(ctx context.Context) error {
+	addr, err := in.enrol(ctx)
 	if err != nil {
 		return err
 	}
-	state, err := filepath.Abs(filepath.Join(h.node.Data, "smb"))
+	state, err := filepath.Abs(filepath.Join(in.node.Data, "smb"))
 	if err != nil {
 		return err
 	}
@@ -146,112 +146,112 @@ func (h *head) prepare(ctx context.Context) error {
 	for _, dir := range []string{state + "/persistent", ctdbDir + "/volatile", ctdbDir + "/state", ctdbDir + "/events/legacy", runDir + "/private"} {
 		err = errors.Join(err, os.MkdirAll(dir, 0o700))
 	}
-	nodes := h.wanted.Load().Nodes
-	h.nodes = len(nodes)
+	nodes := in.wanted.Load().Nodes
+	in.nodes = len(nodes)
 	return cmp.Or(err, os.Symlink(self, selfLink),
 		openDirs(filepath.Dir(winbindSocket), barredDir, runDir+"/lock", runDir+"/cache", runDir+"/state"),
-		openDirs(ctdbRunDirs(h.build)...),
-		h.writeProbeShare(),
-		h.write(runDir+"/secret", string(h.secret()), 0o600),
-		h.write(clientFile, string(config.NodeClientText(h.node.Cluster, h.node.Masters, "secret", "", h.node.Data)), 0o600),
-		h.write(ctdbDir+"/ctdb.conf", ctdbConf(addr, state), 0o600),
-		h.write(ctdbDir+"/ctdb.tunables", tunables, 0o600),
+		openDirs(ctdbRunDirs(in.build)...),
+		in.writeProbeShare(),
+		in.write(runDir+"/secret", string(in.secret()), 0o600),
+		in.write(clientFile, string(config.NodeClientText(in.node.Cluster, in.node.Masters, "secret", "", in.node.Data)), 0o600),
+		in.write(ctdbDir+"/ctdb.conf", ctdbConf(addr, state), 0o600),
+		in.write(ctdbDir+"/ctdb.tunables", tunables, 0o600),
 		os.Symlink("/bin/true", ctdbDir+"/notify.sh"),
-		h.writeNodes(nodes))
+		in.writeNodes(nodes))
 }
 
 // start starts a daemon and waits until it answers.
-func (h *head) start(ctx context.Context, name string, answers func(context.Context) error, args ...string) error {
+func (in *instance) start(ctx context.Context, name string, answers func(context.Context) error, args ...string) error {
 	var log io.Writer = os.Stderr
 	if name == "smbd" {
-		log = &guesses{dir: barredDir, out: log, log: h.log, by: map[netip.Addr]*guesser{}}
+		log = &guesses{dir: barredDir, out: log, log: in.log, by: map[netip.Addr]*guesser{}}
 	}
 	c, err := spawn(name, syscall.SIGKILL, log, args...)
 	if err != nil {
 		return err
 	}
-	h.daemons, h.probes = append(h.daemons, c), append(h.probes, answers)
-	return h.awaitStart(ctx, answers)
+	in.daemons, in.probes = append(in.daemons, c), append(in.probes, answers)
+	return in.awaitStart(ctx, answers)
 }
 
 // awaitStart waits until a probe succeeds for the first time.
-func (h *head) awaitStart(ctx context.Context, answers func(context.Context) error) error {
+func (in *instance) awaitStart(ctx context.Context, answers func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startMax)
 	defer cancel()
 	return await(ctx, func() error {
-		if len(h.wanted.Load().Nodes) != h.nodes {
+		if len(in.wanted.Load().Nodes) != in.nodes {
 			return errOutdated
 		}
-		return h.over()
+		return in.over()
 	}, answers)
 }
 
-func (h *head) startSamba(ctx context.Context, name string, answers func(context.Context) error) error {
+func (in *instance) startSamba(ctx context.Context, name string, answers func(context.Context) error) error {
 	// When memory runs out these are to go before the node, which is protected.
-	return h.start(ctx, name, answers, "sh", "-c", `echo 0 >/proc/self/oom_score_adj; exec "$0" "$@"`,
+	return in.start(ctx, name, answers, "sh", "-c", `echo 0 >/proc/self/oom_score_adj; exec "$0" "$@"`,
 		name, "--foreground", "--no-process-group", "--debug-stdout", "--configfile="+confFile)
 }
 
 // over returns the reason why the instance must end, or nil.
-func (h *head) over() (err error) {
-	wanted := h.wanted.Load()
+func (in *instance) over() (err error) {
+	wanted := in.wanted.Load()
 	now := wanted.Server
-	if now.Enabled = h.server.Enabled; now != h.server || wanted.ServerSID(h.node.Cluster) != h.sid || !h.enabled() {
+	if now.Enabled = in.server.Enabled; now != in.server || wanted.ServerSID(in.node.Cluster) != in.sid || !in.enabled() {
 		return errOutdated
 	}
-	if h.cluster.Session() != h.session {
+	if in.cluster.Session() != in.session {
 		return errors.New("the gateway's session with the masters ended; restarting Samba")
 	}
-	if h.programs.replaced() {
-		h.log.Info("Samba's programs were updated; restarting Samba")
+	if in.programs.replaced() {
+		in.log.Info("Samba's programs were updated; restarting Samba")
 		return errOutdated
 	}
-	if h.version != nil {
-		if conflict := h.version.conflict.Load(); conflict != nil {
+	if in.version != nil {
+		if conflict := in.version.conflict.Load(); conflict != nil {
 			return conflict
 		}
 	}
-	for _, c := range h.daemons {
+	for _, c := range in.daemons {
 		err = cmp.Or(err, c.ended())
 	}
-	for _, m := range h.mounts {
+	for _, m := range in.mounts {
 		err = cmp.Or(err, m.ended())
 	}
 	return err
 }
 
 // watch keeps what is wanted in force, and says whether all answer.
-func (h *head) watch(ctx context.Context) error {
+func (in *instance) watch(ctx context.Context) error {
 	var lacks error
 	var applied time.Time
 	for silent := time.Duration(0); ctx.Err() == nil; {
-		if err := h.over(); err != nil {
+		if err := in.over(); err != nil {
 			return err
 		}
-		if h.wanted.Load().Edition != h.edition || time.Since(applied) > applyEvery {
-			lacks, applied = errors.Join(h.apply(ctx), h.applyNodes(ctx)), time.Now()
+		if in.wanted.Load().Edition != in.edition || time.Since(applied) > applyEvery {
+			lacks, applied = errors.Join(in.apply(ctx), in.applyNodes(ctx)), time.Now()
 		}
 		asked := time.Now()
-		err := h.probe(ctx, min(probeMax, max(againMax, silentMax-silent)))
+		err := in.probe(ctx, min(probeMax, max(againMax, silentMax-silent)))
 		if silent += time.Since(asked) + probeEvery; err == nil {
 			silent = 0
 		} else if ctx.Err() != nil || errors.Is(err, errHangs) || silent > silentMax {
 			return err
 		}
-		useless := len(h.shares) == 0 && lacks != nil
-		h.say(state.SMBHead{Serves: err == nil && !useless, Accounts: h.accounts, Edition: h.edition, SambaVersion: h.build.Version}, cmp.Or(err, lacks))
+		useless := len(in.shares) == 0 && lacks != nil
+		in.say(state.SMBHead{Serves: err == nil && !useless, Accounts: in.accounts, Edition: in.edition, SambaVersion: in.build.Version}, cmp.Or(err, lacks))
 		select {
 		case <-time.After(probeEvery):
-		case <-h.changed:
+		case <-in.changed:
 		case <-ctx.Done():
 		}
 	}
 	return ctx.Err()
 }
 
-func (h *head) probe(ctx context.Context, patience time.Duration) error {
-	all := slices.Clone(h.probes)
-	for _, m := range h.mounts {
+func (in *instance) probe(ctx context.Context, patience time.Duration) error {
+	all := slices.Clone(in.probes)
+	for _, m := range in.mounts {
 		all = append(all, m.answers)
 	}
 	for _, answers := range all {
@@ -265,22 +265,22 @@ func (h *head) probe(ctx context.Context, patience time.Duration) error {
 }
 
 // stop ends all children, each before those that it needs.
-func (h *head) stop() {
-	for _, c := range slices.Backward(h.daemons) {
+func (in *instance) stop() {
+	for _, c := range slices.Backward(in.daemons) {
 		c.stop()
 	}
-	if h.version != nil {
-		h.version.release()
+	if in.version != nil {
+		in.version.release()
 	}
 	var mounts sync.WaitGroup
-	for _, m := range h.mounts {
+	for _, m := range in.mounts {
 		mounts.Go(m.stop)
 	}
 	mounts.Wait()
-	if h.claim != nil {
-		for name := range h.files {
+	if in.claim != nil {
+		for name := range in.files {
 			_ = os.Remove(name) // or the next instance replaces it
 		}
-		_ = h.claim.Close() // nothing was written
+		_ = in.claim.Close() // nothing was written
 	}
 }

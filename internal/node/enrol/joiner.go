@@ -15,7 +15,7 @@ import (
 const joinTimeout = 15 * time.Second
 
 // Joiner is a machine with a valid, unused join token.
-type Guest struct {
+type Joiner struct {
 	Cluster ashlar.ClusterID
 	Masters []config.Master
 
@@ -24,17 +24,17 @@ type Guest struct {
 }
 
 // NewJoiner asks the node that created a token for the identity of its cluster.
-func NewGuest(ctx context.Context, token string) (*Guest, error) {
-	return Machine{}.NewGuest(ctx, token)
+func NewJoiner(ctx context.Context, token string) (*Joiner, error) {
+	return Machine{}.NewJoiner(ctx, token)
 }
 
 // NewJoiner is the function [NewJoiner] on the machine m.
-func (m Machine) NewGuest(ctx context.Context, token string) (*Guest, error) {
+func (m Machine) NewJoiner(ctx context.Context, token string) (*Joiner, error) {
 	t, err := trust.ParseToken(token)
 	if err != nil {
 		return nil, err
 	}
-	g := &Guest{machine: m, token: t}
+	g := &Joiner{machine: m, token: t}
 	r, err := g.ask(ctx, &wire.Join{})
 	if err != nil {
 		return nil, err
@@ -48,12 +48,12 @@ func (m Machine) NewGuest(ctx context.Context, token string) (*Guest, error) {
 
 // Join uses up the token for a node, and returns the cluster's secret. It writes the node's file if the masters already
 // have a CA.
-func (g *Guest) Join(ctx context.Context, name, file string) (secret []byte, err error) {
+func (j *Joiner) Join(ctx context.Context, name, file string) (secret []byte, err error) {
 	key, err := trust.NewKeyPair()
 	if err != nil {
 		return nil, err
 	}
-	r, err := g.ask(ctx, &wire.Join{Name: name, PublicKey: key.Public})
+	r, err := j.ask(ctx, &wire.Join{Name: name, PublicKey: key.Public})
 	if err != nil || len(r.Certified.Certificate) == 0 {
 		return r.Secret, err
 	}
@@ -65,24 +65,24 @@ func (g *Guest) Join(ctx context.Context, name, file string) (secret []byte, err
 	if err != nil {
 		return nil, err
 	}
-	return r.Secret, g.machine.save(file, &trust.Stored{Credentials: []*trust.Credential{c}, Trust: &r.Certified.Trust, Secret: r.Secret})
+	return r.Secret, j.machine.save(file, &trust.Stored{Credentials: []*trust.Credential{c}, Trust: &r.Certified.Trust, Secret: r.Secret})
 }
 
 // Rules returns the cluster's requirements. It does not use up the token.
-func (g *Guest) Rules(ctx context.Context) (r wire.JoinRules, err error) {
-	err = g.call(ctx, "", &wire.GetJoinRules{}, &r)
+func (j *Joiner) Rules(ctx context.Context) (r wire.JoinRules, err error) {
+	err = j.call(ctx, "", &wire.GetJoinRules{}, &r)
 	return r, err
 }
 
-func (g *Guest) ask(ctx context.Context, m *wire.Join) (r wire.Joined, err error) {
-	err = g.call(ctx, m.Name, m, &r)
+func (j *Joiner) ask(ctx context.Context, m *wire.Join) (r wire.Joined, err error) {
+	err = j.call(ctx, m.Name, m, &r)
 	return r, err
 }
 
-func (g *Guest) call(ctx context.Context, name string, request, reply wire.Message) error {
+func (j *Joiner) call(ctx context.Context, name string, request, reply wire.Message) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: name, Ring: trust.TokenRing(g.token)}, g.machine.RPC)
+	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: name, Ring: trust.TokenRing(j.token)}, j.machine.RPC)
 	defer c.Close()
-	return c.Call(ctx, g.token.Addr, request, reply)
+	return c.Call(ctx, j.token.Addr, request, reply)
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/socket/diag"
 )
 
-func TestTheOldestStrangersMakeRoomAndNobodyWhoHasLoggedIn(t *testing.T) {
+func TestOnlyTheOldestUnauthenticatedConnectionsAreEvicted(t *testing.T) {
 	conns := func(from, to int) (all []diag.Conn) {
 		for p := from; p < to; p++ {
 			all = append(all, diag.Conn{Remote: netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), uint16(p))})
 		}
 		return all
 	}
-	users, old, young := conns(1000, 2000), conns(3000, 3010), conns(1, 1+strangersMax)
+	users, old, young := conns(1000, 2000), conns(3000, 3010), conns(1, 1+unauthenticatedMax)
 	asked, failure := 0, error(nil)
-	s := &strangers{sessions: func(context.Context) (map[netip.AddrPort]bool, error) {
+	s := &unauthenticated{sessions: func(context.Context) (map[netip.AddrPort]bool, error) {
 		asked++
 		in := map[netip.AddrPort]bool{}
 		for _, c := range users {
@@ -47,7 +47,7 @@ func TestTheOldestStrangersMakeRoomAndNobodyWhoHasLoggedIn(t *testing.T) {
 	step(slices.Concat(other, young), young[:1], 4)
 
 	var crowd []diag.Conn
-	for k := range strangersMax + 2 {
+	for k := range unauthenticatedMax + 2 {
 		crowd = append(crowd, diag.Conn{Remote: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(k >> 8), byte(k)}), 1)})
 	}
 	for k := range patientFor {

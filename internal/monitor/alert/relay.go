@@ -20,7 +20,7 @@ import (
 
 const (
 	// RelaysMax is how many nodes try to deliver a message.
-	CouriersMax = 8
+	RelaysMax = 8
 	// sendMax is how long a webhook or program may take.
 	sendMax = 30 * time.Second
 	// askMax is how long a node may take to say what it knows of a message.
@@ -33,19 +33,19 @@ const (
 var dialer = net.Dialer{Timeout: 10 * time.Second}
 
 // Relay is a node that can deliver messages.
-type Courier struct {
+type Relay struct {
 	Name string `json:"name"`
 	Addr string `json:"addr"`
 }
 
 // payload is the JSON of wire.DeliverAlert.
-type parcel struct {
+type payload struct {
 	Receiver Receiver `json:"receiver"`
 	Message  Message  `json:"message"`
 }
 
-func parseParcel(b []byte) (*parcel, error) {
-	p := new(parcel)
+func parsePayload(b []byte) (*payload, error) {
+	p := new(payload)
 	if err := json.Unmarshal(b, p); err != nil {
 		return nil, err
 	}
@@ -57,8 +57,8 @@ func parseParcel(b []byte) (*parcel, error) {
 	return p, p.Receiver.check()
 }
 
-// errand is a message that this node carries, or has delivered.
-type errand struct {
+// delivery is a message that this node carries, or has delivered.
+type delivery struct {
 	id     string
 	ended  chan struct{}
 	result wire.AlertDelivery // Service.mu
@@ -69,7 +69,7 @@ func (s *Service) Deliver(ctx context.Context, q *wire.DeliverAlert) (*wire.Aler
 	if len(q.JSON) == 0 {
 		return s.knows(q.ID), nil
 	}
-	p, err := parseParcel(q.JSON)
+	p, err := parsePayload(q.JSON)
 	if err != nil {
 		return &wire.AlertDelivery{Problem: clip(err.Error())}, nil
 	}
@@ -88,21 +88,21 @@ func (s *Service) knows(id string) *wire.AlertDelivery {
 	if id == wire.RiskNoLeader {
 		return new(s.speaks)
 	}
-	if i := slices.IndexFunc(s.errands, func(e *errand) bool { return e.id == id }); i >= 0 {
-		return new(s.errands[i].result)
+	if i := slices.IndexFunc(s.deliveries, func(e *delivery) bool { return e.id == id }); i >= 0 {
+		return new(s.deliveries[i].result)
 	}
 	return &wire.AlertDelivery{}
 }
 
 // carry begins to deliver a message, unless that is under way or done.
-func (s *Service) carry(ctx context.Context, p *parcel) *errand {
+func (s *Service) carry(ctx context.Context, p *payload) *delivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if i := slices.IndexFunc(s.errands, func(e *errand) bool { return e.id == p.Message.ID }); i >= 0 {
-		return s.errands[i]
+	if i := slices.IndexFunc(s.deliveries, func(e *delivery) bool { return e.id == p.Message.ID }); i >= 0 {
+		return s.deliveries[i]
 	}
-	e := &errand{id: p.Message.ID, ended: make(chan struct{}), result: wire.AlertDelivery{UnderWay: true}}
-	s.errands = append(s.errands[max(0, len(s.errands)+1-carriedMax):], e)
+	e := &delivery{id: p.Message.ID, ended: make(chan struct{}), result: wire.AlertDelivery{UnderWay: true}}
+	s.deliveries = append(s.deliveries[max(0, len(s.deliveries)+1-carriedMax):], e)
 	go func() {
 		defer close(e.ended)
 		done, err := s.send(ctx, &p.Receiver, &p.Message)
@@ -113,7 +113,7 @@ func (s *Service) carry(ctx context.Context, p *parcel) *errand {
 		}
 		s.tries[Try{p.Receiver.Name, done}]++
 		if !done || p.Receiver.Kind == Heartbeat {
-			s.errands = slices.DeleteFunc(s.errands, func(o *errand) bool { return o == e })
+			s.deliveries = slices.DeleteFunc(s.deliveries, func(o *delivery) bool { return o == e })
 		}
 	}()
 	return e
@@ -158,20 +158,20 @@ func (n *Node) runProgram(ctx context.Context, name string, m *Message) error {
 
 // answer is a relay's state of a message.
 type answer struct {
-	Courier
+	Relay
 	wire.AlertDelivery
 	err error
 }
 
 // canvass asks all relays concurrently.
-func canvass(ctx context.Context, c state.Asker, couriers []Courier, id string) []answer {
+func canvass(ctx context.Context, c state.Asker, relays []Relay, id string) []answer {
 	ctx, cancel := context.WithTimeout(ctx, askMax)
 	defer cancel()
-	all := make([]answer, len(couriers))
+	all := make([]answer, len(relays))
 	var wg sync.WaitGroup
 	for i := range all {
 		a := &all[i]
-		a.Courier = couriers[i]
+		a.Relay = relays[i]
 		wg.Go(func() { a.err = c.Ask(ctx, a.Addr, &wire.DeliverAlert{ID: id}, &a.AlertDelivery) })
 	}
 	wg.Wait()
@@ -188,15 +188,15 @@ type Result struct {
 
 // dispatch tries one relay after the other, starting with one that already has the message. It skips a relay that does
 // not respond, because that relay would deliver the message when it recovers.
-func dispatch(ctx context.Context, c state.Asker, couriers []Courier, p *parcel) Result {
-	all := canvass(ctx, c, couriers, p.Message.ID)
+func dispatch(ctx context.Context, c state.Asker, relays []Relay, p *payload) Result {
+	all := canvass(ctx, c, relays, p.Message.ID)
 	if i := slices.IndexFunc(all, func(a answer) bool { return a.err == nil && (a.Done || a.UnderWay) }); i > 0 {
 		all[0], all[i] = all[i], all[0]
 	}
 	var failed, silent Result
 	for _, a := range all {
 		if a.err == nil {
-			a = handOver(ctx, c, a.Courier, p)
+			a = handOver(ctx, c, a.Relay, p)
 		}
 		switch r := (Result{p.Receiver.Name, a.Done, a.Name, a.Problem}); {
 		case a.err != nil:
@@ -211,16 +211,16 @@ func dispatch(ctx context.Context, c state.Asker, couriers []Courier, p *parcel)
 }
 
 // handOver gives a message to a relay, and waits while that relay is delivering it.
-func handOver(ctx context.Context, c state.Asker, to Courier, p *parcel) answer {
+func handOver(ctx context.Context, c state.Asker, to Relay, p *payload) answer {
 	for {
-		a := answer{Courier: to}
+		a := answer{Relay: to}
 		attempt, cancel := context.WithTimeout(ctx, sendMax+2*askMax)
 		a.err = c.Ask(attempt, to.Addr, &wire.DeliverAlert{ID: p.Message.ID, JSON: encode(p)}, &a.AlertDelivery)
 		timedOut := attempt.Err() != nil
 		if cancel(); a.err == nil || !timedOut {
 			return a
 		}
-		switch now := canvass(ctx, c, []Courier{to}, p.Message.ID)[0]; {
+		switch now := canvass(ctx, c, []Relay{to}, p.Message.ID)[0]; {
 		case now.err == nil && now.Done:
 			return now
 		case now.err != nil || !now.UnderWay:
@@ -235,8 +235,8 @@ func (s *Settings) blank(cluster, node string, now time.Time) Message {
 }
 
 // Test sends a message that says nothing, the way that alerts go. from is who asks for it.
-func (c *Config) Test(ctx context.Context, by state.Asker, couriers []Courier, r *Receiver, cluster, from string) Result {
+func (c *Config) Test(ctx context.Context, by state.Asker, relays []Relay, r *Receiver, cluster, from string) Result {
 	m := c.Settings.blank(cluster, from, time.Now())
 	m.Test = true
-	return dispatch(ctx, by, couriers, &parcel{*r, m})
+	return dispatch(ctx, by, relays, &payload{*r, m})
 }
