@@ -14,11 +14,10 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
-	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/volume/clienthook"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -42,17 +41,9 @@ type Config struct {
 	// Timeout limits how long the client tries to write buffered data in the background. The
 	// default is no limit.
 	Timeout time.Duration
-	// Local holds the servers in this process, which the client calls without a socket.
-	//
-	// Deprecated: This field is only for Ashlar's own services.
-	Local *rpc.Local
 	// Process ties the session to the node process that contains the client. It is for Ashlar's
 	// own services.
 	Process ashlar.Incarnation
-	// Clock replaces the system clock in a simulation.
-	//
-	// Deprecated: This field is only for Ashlar's own tests.
-	Clock clock.Clock
 	// Dial replaces the network in a simulation. It is for Ashlar's own tests.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// ObjectLifetime shortens the time for which the location of a file's data is cached. It is for
@@ -69,13 +60,11 @@ type Config struct {
 	// NodeFile is the certificate file of this machine's node. It is used if it is readable and
 	// Key is empty.
 	NodeFile string
-	// Ring replaces Key and NodeFile inside a node.
-	//
-	// Deprecated: This field is only for Ashlar's own services.
-	Ring *trust.Ring
 	// File is the client file that LoadConfig has read, if any. When the cluster's masters
 	// change, the client updates the list in this file. Clear File to prevent that.
 	File string
+
+	internal clienthook.Settings
 }
 
 // LoadConfig finds a cluster in the same way as the ashlar command. The argument is the path of a
@@ -132,19 +121,19 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	if conf.Logger == nil {
 		conf.Logger = slog.New(slog.DiscardHandler)
 	}
-	if conf.Ring == nil {
+	if conf.internal.Ring == nil {
 		var err error
-		if conf.Ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
+		if conf.internal.Ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
 			return nil, err
 		}
 	}
 	c := &Client{conf: conf}
 	c.rpc = rpc.NewClient(rpc.Identity{
-		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.Ring, Incarnation: adminconn.NewIncarnation(),
+		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.internal.Ring, Incarnation: adminconn.NewIncarnation(),
 		Command: wire.Clip(conf.Command, wire.EventTextMax),
-	}, rpc.ClientOptions{Local: conf.Local, Clock: conf.Clock, Logger: conf.Logger, Dial: conf.Dial})
+	}, rpc.ClientOptions{Local: conf.internal.Local, Clock: conf.internal.Clock, Logger: conf.Logger, Dial: conf.Dial})
 	conn, err := masterconn.Dial(ctx, masterconn.Config{
-		RPC: c.rpc, Masters: conf.Masters, Name: conf.Name, Process: conf.Process, Clock: conf.Clock, Logger: conf.Logger,
+		RPC: c.rpc, Masters: conf.Masters, Name: conf.Name, Process: conf.Process, Clock: conf.internal.Clock, Logger: conf.Logger,
 		Opens: c.opens, OnLost: c.lost, Leases: c.leases, OnRecall: c.recall, OnMoving: c.moving,
 		OnMasters: config.MastersSaver(conf.File, conf.Cluster, conf.Logger),
 	})
@@ -153,7 +142,7 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 		return nil, err
 	}
 	c.conn, c.meta, c.locks = conn, conn, conn
-	c.store = object.New(conn, c.rpc, object.Options{Clock: conf.Clock, Logger: conf.Logger, OpenFile: openFile})
+	c.store = object.New(conn, c.rpc, object.Options{Clock: conf.internal.Clock, Logger: conf.Logger, OpenFile: openFile})
 	c.data = c.store
 	return c, nil
 }
@@ -237,7 +226,7 @@ func (c *Client) openFS(ctx context.Context, name string, drop func(ino ashlar.I
 	}
 	f := file.New(file.Options{
 		Meta: c.meta, Data: c.store, Volume: r, Logger: c.conf.Logger, Timeout: c.conf.Timeout, Lease: c.locks.LeaseLeft, Drop: drop,
-		WriteBehind: drop != nil, SyncNames: c.conf.SyncNames, Clock: c.conf.Clock, Rights: c.rights(), ObjectLifetime: c.conf.ObjectLifetime,
+		WriteBehind: drop != nil, SyncNames: c.conf.SyncNames, Clock: c.conf.internal.Clock, Rights: c.rights(), ObjectLifetime: c.conf.ObjectLifetime,
 	})
 	c.mu.Lock()
 	c.fss = append(c.fss, f)
@@ -265,10 +254,10 @@ func (c *Client) stopSharedJournals(ctx context.Context, volume ashlar.VolumeID)
 
 // rights returns those of the client's key; without one nothing confines it.
 func (c *Client) rights() wire.Rights {
-	if c.conf.Ring == nil || c.conf.Ring.Credential() == nil {
+	if c.conf.internal.Ring == nil || c.conf.internal.Ring.Credential() == nil {
 		return wire.Rights{}
 	}
-	return c.conf.Ring.Credential().Holder.Rights
+	return c.conf.internal.Ring.Credential().Holder.Rights
 }
 
 // VolumeID returns the ID of the volume that currently has the given name. Use it to detect that a

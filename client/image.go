@@ -255,7 +255,7 @@ func (i *Image) openData(ctx context.Context, session ashlar.SessionID, size uin
 		return err
 	}
 	i.d = blockdev.New(blockdev.Options{
-		Data: c.data, Size: size, BlockSize: i.info.BlockSize, ReadOnly: readOnly, Lease: c.locks.LeaseLeft, Clock: c.conf.Clock,
+		Data: c.data, Size: size, BlockSize: i.info.BlockSize, ReadOnly: readOnly, Lease: c.locks.LeaseLeft, Clock: c.conf.internal.Clock,
 		ObjectLifetime: c.conf.ObjectLifetime,
 		Ref: &object.Ref{
 			Object: e.Object, Owner: e.Attr.Inode, UID: e.Attr.UID, GID: e.Attr.GID, Mode: e.Attr.Mode, Hint: e.Hint,

@@ -387,7 +387,7 @@ func TestASnapshotThatIsServedIsNotDeleted(t *testing.T) {
 	m, ctx := newMastering(t), t.Context()
 	c, _ := m.client()
 	makeImages(t, c)
-	s, err := c.TargetStore()
+	s, err := c.Admin().TargetStore(t.Context())
 	ok(t, err)
 	ok(t, s.Change(ctx, func(all *admin.Targets) error {
 		x, err := all.Add(admin.Target{Name: "iqn.2026-01.com.example:disk"})

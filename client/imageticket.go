@@ -121,7 +121,7 @@ func (i *Image) AwaitHandover(ctx context.Context) error {
 		if mode, err := i.owner.Wanted(ctx); err != nil || mode == handoverMode {
 			return err
 		}
-		if !clock.Sleep(ctx, cmp.Or(i.c.conf.Clock, clock.Real), handoverPoll) {
+		if !clock.Sleep(ctx, cmp.Or(i.c.conf.internal.Clock, clock.Real), handoverPoll) {
 			return ashlar.E("hand over image", ashlar.Canceled, i.Info().Name, ctx.Err())
 		}
 	}

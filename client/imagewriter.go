@@ -30,7 +30,7 @@ var bootID = sync.OnceValue(func() uint64 {
 func (i *Image) openIntent(ctx context.Context, name string, o OpenImage) (err error) {
 	c := i.c
 	options := intent.Options{
-		Inode: i.inode, Device: i.d, Remote: o.Remote, LastLoss: c.data.LastLoss, Clock: cmp.Or(c.conf.Clock, clock.Real),
+		Inode: i.inode, Device: i.d, Remote: o.Remote, LastLoss: c.data.LastLoss, Clock: cmp.Or(c.conf.internal.Clock, clock.Real),
 		Do: func(ctx context.Context, body, reply wire.Message) error {
 			err := c.meta.DoIn(ctx, i.owner.session, ashlar.Cred{Checked: true}, body, reply)
 			if errors.Is(err, ashlar.OutcomeUnknown) { // the session has expired

@@ -83,7 +83,7 @@ func (x *scheduling) runAfter(pauses ...time.Duration) {
 func (x *scheduling) storeClone() {
 	x.t.Helper()
 	now := time.Now().UTC()
-	s, err := x.c.Schedule(x.t.Context(), "hourly")
+	s, err := admin.ReadSchedule(x.t.Context(), x.c, "hourly")
 	ok(x.t, err)
 	top := path.Join(SnapshotsDir, now.Format(versionLayout))
 	ok(x.t, x.v.MkdirAll(top, 0o755))
@@ -95,7 +95,7 @@ func (x *scheduling) storeClone() {
 // has checks the times of the schedule's snapshots.
 func (x *scheduling) has(times string) admin.Schedule {
 	x.t.Helper()
-	s, err := x.c.Schedule(x.t.Context(), "hourly")
+	s, err := admin.ReadSchedule(x.t.Context(), x.c, "hourly")
 	ok(x.t, err)
 	have, err := x.c.ScheduledSnapshots(x.t.Context(), s)
 	ok(x.t, err)
@@ -200,7 +200,7 @@ func (x *scheduling) interruptRun(how string, n int) bool {
 
 // breakOff tells whether a run that takes one snapshot and removes one got to its nth request.
 func (x *scheduling) breakOff(how string, n int) (hit bool) {
-	if s, _ := x.c.Schedule(x.t.Context(), "hourly"); s.Volume != "" {
+	if s, _ := admin.ReadSchedule(x.t.Context(), x.c, "hourly"); s.Volume != "" {
 		x.storeClone()
 	}
 	x.runAfter(0, time.Hour)

@@ -111,7 +111,7 @@ func (c *Client) RunSchedule(ctx context.Context, name string) error {
 
 // now returns the time of day. A node gives its schedules a clock that shows the cluster time.
 func (c *Client) now() time.Time {
-	return time.Unix(0, cmp.Or(c.conf.Clock, clock.Real).Wall()).UTC()
+	return time.Unix(0, cmp.Or(c.conf.internal.Clock, clock.Real).Wall()).UTC()
 }
 
 // noteError records the outcome of a run. text is empty after a success.

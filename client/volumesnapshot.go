@@ -109,7 +109,7 @@ func (v *Volume) Rollback(s VolumeSnapshot, safety string, progress func(records
 	if err := v.c.do(v.ctx, &wire.RollbackSnapshot{Volume: id, ID: s.ID, Safety: safety}, &taken); err != nil {
 		return VolumeSnapshot{}, err
 	}
-	ticker := cmp.Or(v.c.conf.Clock, clock.Real).NewTicker(rollbackPoll)
+	ticker := cmp.Or(v.c.conf.internal.Clock, clock.Real).NewTicker(rollbackPoll)
 	defer ticker.Stop()
 	for {
 		var list wire.SnapshotList

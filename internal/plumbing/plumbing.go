@@ -1,8 +1,5 @@
 // Package plumbing gives Ashlar's own programs the internals of the public packages client and
 // admin, whose documented API names no internal type.
-//
-// Package client has released some of these internals and marks them as deprecated. This is the
-// only package that uses them.
 package plumbing
 
 import (
@@ -18,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/volume/bucket"
+	"github.com/ashlarfs/ashlar/internal/volume/clienthook"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -27,26 +25,25 @@ import (
 // InNode returns conf for a client inside a node. The client calls the servers in local without
 // a socket, and authenticates with the node's ring. Either may be nil.
 func InNode(conf client.Config, local *rpc.Local, ring *trust.Ring) client.Config {
-	conf.Local, conf.Ring = local, ring //nolint:staticcheck // see the package comment
+	s := clienthook.SettingsOf(&conf)
+	s.Local, s.Ring = local, ring
 	return conf
 }
 
 // WithClock returns conf for a client on another clock than the machine's.
 func WithClock(conf client.Config, clk clock.Clock) client.Config {
-	conf.Clock = clk //nolint:staticcheck // see the package comment
+	clienthook.SettingsOf(&conf).Clock = clk
 	return conf
 }
 
 // OpenFS returns the inode-level view of a volume, for a front end such as a kernel mount.
 // The view calls drop, unless it is nil, to invalidate the front end's cache of a byte range.
 func OpenFS(ctx context.Context, c *client.Client, volume string, drop func(ino ashlar.Inode, off, n uint64)) (*file.FS, error) {
-	return c.OpenFS(ctx, volume, drop) //nolint:staticcheck // see the package comment
+	return clienthook.OpenFS(ctx, c, volume, drop)
 }
 
 // Sessions returns the client's session with the masters.
-func Sessions(c *client.Client) masterconn.Sessions {
-	return c.Masters() //nolint:staticcheck // see the package comment
-}
+func Sessions(c *client.Client) masterconn.Sessions { return clienthook.Sessions(c) }
 
 // Wire returns the view of a connection that sends wire messages.
 func Wire(c *admin.Conn) *adminconn.Conn { return (*adminconn.Conn)(c) }
@@ -76,17 +73,17 @@ func newConn(conf client.Config, route adminconn.Route, opts adminconn.Options) 
 }
 
 func caller(conf client.Config) adminconn.Caller {
+	s := clienthook.SettingsOf(&conf)
 	return adminconn.Caller{
 		Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, Name: conf.Name, Command: conf.Command,
-		Process: conf.Process, Logger: conf.Logger,
-		Local: conf.Local, Ring: conf.Ring, //nolint:staticcheck // see the package comment
+		Process: conf.Process, Logger: conf.Logger, Local: s.Local, Ring: s.Ring,
 	}
 }
 
 // DialBuckets opens a session for the objects in buckets. conf must authenticate as an
 // administrator. openFile enables direct reads of chunks on this machine, and may be nil.
 func DialBuckets(ctx context.Context, conf client.Config, openFile func(string, *wire.FilesBeside) (object.ChunkFile, error)) (*bucket.Store, error) {
-	c, clk := caller(conf), conf.Clock //nolint:staticcheck // see the package comment
+	c, clk := caller(conf), clienthook.SettingsOf(&conf).Clock
 	if c.Ring == nil {
 		var err error
 		if c.Ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/volume/clienthook"
 	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -30,7 +31,8 @@ func SpoolSession(c *client.Client) spool.Session { return Sessions(c).(spool.Se
 func RecoverSpool(ctx context.Context, conf client.Config, s *spool.Spool) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
-	ring, clk := conf.Ring, conf.Clock //nolint:staticcheck // see the package comment
+	settings := clienthook.SettingsOf(&conf)
+	ring, clk := settings.Ring, settings.Clock
 	if ring == nil {
 		if ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
 			return err

@@ -17,14 +17,13 @@ func TestPublicPackagesNameNothingInternal(t *testing.T) {
 			continue
 		}
 		for _, name := range internalNames(f.ast) {
-			t.Errorf("%s:%d: the public API names %s.%s: define a public type, or mark the declaration as deprecated",
+			t.Errorf("%s:%d: the public API names %s.%s: define a public type",
 				f.path, f.line(name.Pos()), name.X, name.Sel)
 		}
 	}
 }
 
-// internalNames returns the names from internal packages that the documentation of a file shows
-// outside deprecated declarations.
+// internalNames returns the names from internal packages that the documentation of a file shows.
 func internalNames(f *ast.File) (found []*ast.SelectorExpr) {
 	var internal []string
 	for _, imp := range f.Imports {
@@ -39,17 +38,15 @@ func internalNames(f *ast.File) (found []*ast.SelectorExpr) {
 		switch n := n.(type) {
 		case *ast.BlockStmt:
 			return false
-		case *ast.GenDecl:
-			return !deprecated(n.Doc)
 		case *ast.FuncDecl:
-			return n.Name.IsExported() && !deprecated(n.Doc) && (n.Recv == nil || exportedType(n.Recv.List[0].Type))
+			return n.Name.IsExported() && (n.Recv == nil || exportedType(n.Recv.List[0].Type))
 		case *ast.TypeSpec:
-			return n.Name.IsExported() && !deprecated(n.Doc)
+			return n.Name.IsExported()
 		case *ast.ValueSpec:
-			return slices.ContainsFunc(n.Names, (*ast.Ident).IsExported) && !deprecated(n.Doc)
+			return slices.ContainsFunc(n.Names, (*ast.Ident).IsExported)
 		case *ast.StructType:
 			n.Fields.List = slices.DeleteFunc(n.Fields.List, func(f *ast.Field) bool {
-				return deprecated(f.Doc) || f.Names != nil && !slices.ContainsFunc(f.Names, (*ast.Ident).IsExported)
+				return f.Names != nil && !slices.ContainsFunc(f.Names, (*ast.Ident).IsExported)
 			})
 		case *ast.SelectorExpr:
 			if pkg, ok := n.X.(*ast.Ident); ok && slices.Contains(internal, pkg.Name) {
@@ -59,11 +56,6 @@ func internalNames(f *ast.File) (found []*ast.SelectorExpr) {
 		return true
 	})
 	return found
-}
-
-// deprecated reports whether a comment has a paragraph that starts with "Deprecated: ".
-func deprecated(doc *ast.CommentGroup) bool {
-	return strings.Contains("\n\n"+doc.Text(), "\n\nDeprecated: ")
 }
 
 func exportedType(receiver ast.Expr) bool {
@@ -91,11 +83,7 @@ type T struct {
 	w.InEmbedded
 	Field w.InField
 	private w.Fine
-	// Deprecated: Use Field.
-	Old w.Fine
-}
-// Deprecated: Use Call.
-func Old(w.Fine) {}`, parser.ParseComments)
+}`, parser.ParseComments)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
@@ -169,7 +170,7 @@ func TestWhatClientsDoIsCountedAndRemembered(t *testing.T) {
 	st, err := c.client.Admin().Status(t.Context())
 	c.Check(err)
 	remembered := func() bool {
-		past := activity.History(t.Context(), c.client, activity.Peers(st, nil), time.Hour, 360)
+		past := activity.History(t.Context(), plumbing.Wire(c.client.Admin()), activity.Peers(st, nil), time.Hour, 360)
 		chart := past.Charts[slices.IndexFunc(past.Charts, func(c activity.Chart) bool { return c.Name == "iscsi" })]
 		return slices.ContainsFunc(chart.Lines[1].Values, func(v float64) bool { return v > 0 })
 	}
