@@ -158,9 +158,6 @@ func noSuchBucket(name string) error {
 // may call change more than once. change may set all fields but Name, ID, Volume, Path and Created, and
 // is responsible for their syntax.
 //
-// The first use of ACLs or PublicAccessBlock needs 0.13.0 on all nodes.
-// docs must be a [Conn] for such a change.
-//
 // ChangeBucket fails with [ashlar.NotExist] if the bucket was removed, even if its name is in use
 // again. It fails with [ashlar.TooBig] if the record would exceed [BucketRecordMax].
 func ChangeBucket(ctx context.Context, docs ashlar.DocumentStore, b *Bucket, change func(*Bucket)) (*Bucket, error) {

@@ -25,8 +25,7 @@ func (c *Conn) MaxRetentionDays(ctx context.Context) (uint32, error) {
 // SetMaxRetention limits the retention period of new and extended object locks in all buckets to the
 // period of limit, whose Mode is ignored. The default is 100 years. Existing locks do not change.
 //
-// SetMaxRetention fails with [ashlar.Invalid] if a bucket has a longer default retention. It needs
-// 0.12.0 on all nodes.
+// SetMaxRetention fails with [ashlar.Invalid] if a bucket has a longer default retention.
 func (c *Conn) SetMaxRetention(ctx context.Context, limit Retention) error {
 	const op = "set the maximum retention"
 	days := wire.RetentionDays(limit.Years, limit.Days)

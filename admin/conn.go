@@ -122,13 +122,3 @@ func (c *Conn) WatchDocuments(ctx context.Context, prefix string, revision uint6
 // Hint returns the advice that the ashlar command prints after an error from this package, or "" if
 // the error has none. The text is meant to be shown to a user and may change.
 func Hint(err error) string { return cmderr.Hint(err) }
-
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}

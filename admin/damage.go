@@ -12,7 +12,6 @@ import (
 )
 
 // Damage lists the files and images that have unreadable or ambiguous blocks, by their current names.
-// It needs masters of 0.12.0 or later.
 func (c *Conn) Damage(ctx context.Context) (*report.Damage, error) {
 	list := &report.Damage{Files: []report.DamagedFile{}}
 	for m := new(wire.ListDamaged); ; {

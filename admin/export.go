@@ -66,10 +66,10 @@ type ExportRule struct {
 	// Xprtsec lists the accepted transport security modes in the same way. Empty accepts all.
 	Xprtsec string `json:"xprtsec,omitempty"`
 	// ManageGIDs replaces the supplementary groups that a client sends by the user's groups on the
-	// gateway's machine, like manage-gids in nfs.conf(5). Releases before 0.8.0 ignore it.
+	// gateway's machine, like manage-gids in nfs.conf(5).
 	ManageGIDs bool `json:"manage_gids,omitempty"`
 	// Ino32 shows these clients only inode numbers that fit into 32 bits. Two files can then show
-	// the same number. Releases before 0.8.0 ignore it.
+	// the same number.
 	Ino32 bool `json:"ino32,omitempty"`
 }
 

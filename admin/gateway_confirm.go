@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -93,7 +94,7 @@ func (c *Conn) confirm(ctx context.Context, g *Gateway, m, reply wire.Message) e
 		if c.isFenced(ctx, g) {
 			return errFenced
 		}
-		if pause(ctx, confirmInterval) != nil {
+		if !clock.Sleep(ctx, clock.Real, confirmInterval) {
 			err := fmt.Errorf("the change is stored, but the gateway has not confirmed it and may still serve clients as before: %w", cause)
 			return cmderr.Hintf(ashlar.E("gateway", ashlar.Timeout, g.Name, err), "check that this machine can reach %s, or stop that node; see `ashlar gateway list`", g.Addr)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -152,8 +153,8 @@ func (c *Conn) WaitGatewayDrained(ctx context.Context, name string) error {
 		if err != nil || g.Answers && len(g.Images) == 0 && len(g.Sessions) == 0 && !holds {
 			return err
 		}
-		if err := pause(ctx, drainPollInterval); err != nil {
-			return err
+		if !clock.Sleep(ctx, clock.Real, drainPollInterval) {
+			return ctx.Err()
 		}
 	}
 }

@@ -47,7 +47,6 @@ func (c *Conn) FindFiles(ctx context.Context, groups []ashlar.PGID, visit func(r
 }
 
 // FindUnavailableFiles is [Conn.FindFiles] that also finds the files with data in an unavailable shard set.
-// It needs a leader of 0.15.0 or later.
 func (c *Conn) FindUnavailableFiles(ctx context.Context, groups []ashlar.PGID, visit func(report.AffectedFile) bool, progress ScanProgress) error {
 	total, err := c.countInodes(ctx)
 	if err != nil {

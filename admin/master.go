@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -38,8 +39,8 @@ func (c *Conn) WaitMasterAdded(ctx context.Context, name string, learner bool) e
 		if m := st.Masters[i]; m.Alive && m.Match > 0 && (learner || !m.Learner) {
 			return nil
 		}
-		if err := pause(ctx, pollInterval); err != nil {
-			return err
+		if !clock.Sleep(ctx, clock.Real, pollInterval) {
+			return ctx.Err()
 		}
 	}
 }

@@ -137,7 +137,7 @@ func (c *Conn) ConsoleLink(ctx context.Context, node, user, role string) (string
 		}
 		errs = append(errs, err)
 	}
-	return "", cmderr.Hintf(errors.Join(errs...), "start a node with release 0.4.0 or later; the listen setting in its [console] section is the console's address")
+	return "", cmderr.Hintf(errors.Join(errs...), "start a node; the listen setting in its [console] section is the console's address")
 }
 
 // nodeAddr returns the address of a running node. It returns an address unchanged.

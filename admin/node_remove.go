@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -169,7 +170,7 @@ func (c *Conn) awaitRemovedMaster(ctx context.Context, addr string) {
 	ctx, cancel := context.WithTimeout(ctx, removedMasterWait)
 	defer cancel()
 	for c.wire().Ask(ctx, addr, &wire.FindLeader{}, &wire.FindLeaderReply{}) == nil {
-		if pause(ctx, pollInterval) != nil {
+		if !clock.Sleep(ctx, clock.Real, pollInterval) {
 			return
 		}
 	}

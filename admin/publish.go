@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -152,7 +153,7 @@ func (c *Conn) awaitFence(ctx context.Context, p *state.Publication) error {
 		if free, err := c.lockIsFree(ctx, p.Lock()); free || err != nil {
 			return err
 		}
-		if pause(ctx, wait) != nil {
+		if !clock.Sleep(ctx, clock.Real, wait) {
 			err := ashlar.E("unpublish image", ashlar.Timeout, p.Image, fmt.Errorf("a gateway may still apply the writes of %s", p.Initiator))
 			return cmderr.Hintf(err, "check `ashlar status`, and try again")
 		}

@@ -54,7 +54,7 @@ func (c *Conn) ForceQuorum(ctx context.Context, master string) (*ForcedQuorum, e
 	return c.forceQuorum(ctx, master, false, nil)
 }
 
-// ForceQuorumWithProgress is [Conn.ForceQuorum] with progress. A master before 0.8.0 reports none.
+// ForceQuorumWithProgress is [Conn.ForceQuorum] with progress.
 func (c *Conn) ForceQuorumWithProgress(ctx context.Context, master string, progress StepProgress) (*ForcedQuorum, error) {
 	return c.forceQuorum(ctx, master, false, progress)
 }
@@ -150,5 +150,5 @@ func (c *Conn) findMaster(ctx context.Context, master string) (_ *wire.Membershi
 		}
 	}
 	return nil, "", cmderr.Hintf(ashlar.E("find master", ashlar.Unreachable, master, errors.New("no such master responds")),
-		"start the node with release 0.7.0 or later; `ashlar status` lists the masters that respond")
+		"start the node; `ashlar status` lists the masters that respond")
 }

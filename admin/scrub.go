@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
@@ -80,8 +81,7 @@ func nodesToScrub(st *report.Status, disk ashlar.DiskID) (map[string]bool, error
 }
 
 // CheckScrubbed fails with [ashlar.NotReady] unless every replica on a disk has been scrubbed since a
-// time. A scrub misses a replica that is out of sync, or whose primary changes. CheckScrubbed cannot
-// tell if the leader is older than 0.7.0, and then succeeds.
+// time. A scrub misses a replica that is out of sync, or whose primary changes.
 func (c *Conn) CheckScrubbed(ctx context.Context, disk ashlar.DiskID, since time.Time) error {
 	st, err := c.Status(ctx)
 	if err != nil || st.Scrub == nil {
@@ -92,7 +92,7 @@ func (c *Conn) CheckScrubbed(ctx context.Context, disk ashlar.DiskID, since time
 		return err
 	}
 	return cmderr.Hintf(ashlar.E("scrub", ashlar.NotReady, fmt.Sprintf("disk %d", disk), errors.New(
-		"the scrub missed some replicas: they are out of sync, or their primary changed, was busy with another scrub or is older than 0.7.0")),
+		"the scrub missed some replicas: they are out of sync, or their primary changed or was busy with another scrub")),
 		"wait until `ashlar status` shows no problem with this disk, then run the scrub again")
 }
 
@@ -145,8 +145,8 @@ func (c *Conn) WaitScrub(ctx context.Context, scrubs []*Scrub, progress func(don
 		if !running {
 			return nil
 		}
-		if err := pause(ctx, pollInterval); err != nil {
-			return err
+		if !clock.Sleep(ctx, clock.Real, pollInterval) {
+			return ctx.Err()
 		}
 	}
 }

@@ -7,8 +7,7 @@ import (
 	"strings"
 )
 
-// The options of a share for Time Machine (vfs_fruit(8)). Gateways before 0.8.0 refuse to serve a
-// share that has one of them.
+// The options of a share for Time Machine (vfs_fruit(8)).
 const (
 	// TimeMachineOption offers the share to macOS as a backup disk. It requires ShareDurable.
 	TimeMachineOption = "fruit:time machine"

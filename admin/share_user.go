@@ -10,7 +10,7 @@ import (
 
 // HomesShare is the name of the share that serves home directories, like the section [homes] of
 // smb.conf(5). Each user sees it under the user's own name. If its path has no variable,
-// [Share.Check] appends %S. Gateways before 0.8.0 refuse to serve it.
+// [Share.Check] appends %S.
 const HomesShare = "homes"
 
 // The variables of smb.conf(5) that may be components of a share's path.
@@ -23,7 +23,7 @@ var (
 func (s *Share) IsHomes() bool { return strings.EqualFold(s.Name, HomesShare) }
 
 // PerUser reports whether each user has a separate directory in the share. Gateways create that
-// directory when the user first connects. Gateways before 0.8.0 refuse to serve such a share.
+// directory when the user first connects.
 func (s *Share) PerUser() bool {
 	return slices.ContainsFunc(strings.Split(s.Path, "/"), IsUserVariable)
 }

@@ -21,8 +21,8 @@ import (
 //	smb/server          an SMBServer
 //	smb/share/NAME      a Share, by its name in lower case and without spaces
 //	smb/user/NAME       an SMBUser, by its name in lower case
-//	smb/privilege/NAME  an SMBGrant, by its name in lower case (since 0.8.0)
-//	smb/sid             the server's SID, unless it follows from the cluster's ID (since 0.12.0)
+//	smb/privilege/NAME  an SMBGrant, by its name in lower case
+//	smb/sid             the server's SID, unless it follows from the cluster's ID
 //	smb/nodes           the addresses of CTDB's nodes
 const (
 	SMBDocuments      = "smb/"

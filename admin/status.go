@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -32,8 +33,8 @@ func (c *Conn) WaitStatus(ctx context.Context, done func(*report.Status) (bool, 
 		} else if ctx.Err() == nil && !ashlar.KindOf(err).Retryable() {
 			return nil, err
 		}
-		if err := pause(ctx, pollInterval); err != nil {
-			return last, err
+		if !clock.Sleep(ctx, clock.Real, pollInterval) {
+			return last, ctx.Err()
 		}
 	}
 }

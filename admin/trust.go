@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -130,7 +131,7 @@ func (c *Conn) RetireSecret(ctx context.Context, force bool) error {
 func (t *Trust) checkRetire(force bool) error {
 	busy := func(why string) error { return ashlar.E("retire secret", ashlar.Busy, "", errors.New(why)) }
 	for _, u := range t.keys.BySecret {
-		// A certified node that uses the secret was downgraded to an older release.
+		// A certified node that uses the secret would be locked out like a node without a certificate.
 		if slices.Contains(t.Nodes, u.Name) && !slices.Contains(t.Uncertified, u.Name) {
 			t.Uncertified = append(t.Uncertified, u.Name)
 		}
@@ -194,7 +195,7 @@ func (c *Conn) JoinToken(ctx context.Context, valid time.Duration) (string, erro
 		if !ashlar.KindOf(err).Retryable() {
 			return "", err
 		}
-		if pause(ctx, pollInterval) != nil {
+		if !clock.Sleep(ctx, clock.Real, pollInterval) {
 			err = fmt.Errorf("cannot get a join token from any master (tried %s); the last error was: %w", strings.Join(masters, ", "), err)
 			return "", cmderr.Hintf(err, "only a running master can create a join token; if you have just installed this node, start it first")
 		}

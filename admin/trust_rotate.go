@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -191,8 +192,8 @@ func (c *Conn) awaitRotation(ctx context.Context, o *RotateOptions) (*Rotation, 
 				forced = leftBehind(&s)
 			}
 		}
-		if err := pause(ctx, pollInterval); err != nil {
-			return nil, err
+		if !clock.Sleep(ctx, clock.Real, pollInterval) {
+			return nil, ctx.Err()
 		}
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -54,14 +54,8 @@ func (c *Client) outlastReaders(ctx context.Context, uuid string) error {
 	if owner, err := c.Document(ctx, state.ImageOwnerDocuments+uuid); err != nil || owner.Version == 0 {
 		return err
 	}
-	t := time.NewTimer(state.ReadBesideMax + state.ReadBesideMax/10)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	clock.Sleep(ctx, clock.Real, state.ReadBesideMax+state.ReadBesideMax/10)
+	return ctx.Err()
 }
 
 // SetImageOwner sets the preferred gateway of an image or file that backs a logical unit. An empty

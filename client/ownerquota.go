@@ -28,7 +28,6 @@ type OwnerQuota struct {
 
 // SetOwnerQuota limits a user or group in the whole volume. A limit of 0 exempts the owner from
 // the default. The volume's first such quota starts a count of the existing files in the background.
-// It needs release 0.13.0 on all nodes.
 func (v *Volume) SetOwnerQuota(o Owner, l Limits) error {
 	m := &wire.SetOwnerQuota{Owner: wire.QuotaOwner(o)}
 	m.Set, m.Bytes, m.Inodes = l.fields()

@@ -214,21 +214,16 @@ func (d *Device) answer(ctx context.Context) error {
 	}
 }
 
+// pause sleeps for t. It fails if the device or ctx ends first.
 func (d *Device) pause(ctx context.Context, t time.Duration) error {
-	timer := make(chan struct{})
-	stop := d.o.Clock.AfterFunc(t, func() { close(timer) })
-	defer stop()
-	select {
-	case <-timer:
-		return nil
-	case <-d.ctx.Done():
+	live := clock.SleepOr(ctx, d.o.Clock, t, d.ctx.Done())
+	switch {
+	case d.ctx.Err() != nil:
 		return context.Cause(d.ctx)
-	case <-ctx.Done():
-		if d.ctx.Err() != nil { // the same, for a write
-			return context.Cause(d.ctx)
-		}
+	case !live:
 		return ashlar.E("image", ashlar.Canceled, "", ctx.Err())
 	}
+	return nil
 }
 
 // object returns where the data is, and asks the masters if that knowledge has expired.
