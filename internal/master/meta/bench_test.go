@@ -11,7 +11,7 @@ func BenchmarkCreate(b *testing.B) {
 	w := newWorld(b)
 	b.ReportAllocs()
 	for n := range b.N {
-		if _, err := w.do(w.file(fmt.Sprintf("file%d", n))); err != nil {
+		if _, err := w.Do(w.File(fmt.Sprintf("file%d", n))); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -19,7 +19,7 @@ func BenchmarkCreate(b *testing.B) {
 
 func (w *world) fill(b *testing.B, n int) {
 	for n := range n {
-		if _, err := w.do(w.file(fmt.Sprintf("file%d", n))); err != nil {
+		if _, err := w.Do(w.File(fmt.Sprintf("file%d", n))); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -31,7 +31,7 @@ func BenchmarkLookup(b *testing.B) {
 	w := newWorld(b)
 	w.fill(b, 10000)
 	for n := range b.N {
-		if _, err := w.do(&wire.Lookup{Parent: w.root, Name: fmt.Sprintf("file%d", n%10000)}); err != nil {
+		if _, err := w.Do(&wire.Lookup{Parent: w.Root, Name: fmt.Sprintf("file%d", n%10000)}); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -40,9 +40,9 @@ func BenchmarkLookup(b *testing.B) {
 func BenchmarkGetAttr(b *testing.B) {
 	w := newWorld(b)
 	w.fill(b, 1)
-	ino := w.at("/file0")
+	ino := w.At("/file0")
 	for range b.N {
-		if _, err := w.do(&wire.GetAttr{Inode: ino}); err != nil {
+		if _, err := w.Do(&wire.GetAttr{Inode: ino}); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -53,7 +53,7 @@ func BenchmarkReaddir(b *testing.B) {
 	w := newWorld(b)
 	w.fill(b, 1000)
 	for range b.N {
-		if _, err := w.do(&wire.Readdir{Inode: w.root, Plus: true}); err != nil {
+		if _, err := w.Do(&wire.Readdir{Inode: w.Root, Plus: true}); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -63,15 +63,15 @@ func BenchmarkCreateAndRemove(b *testing.B) {
 	w := newWorld(b)
 	b.ReportAllocs()
 	for range b.N {
-		r, err := w.do(w.file("x"))
+		r, err := w.Do(w.File("x"))
 		if err != nil {
 			b.Fatal(err)
 		}
 		e := r.(*wire.Entry)
-		if _, err := w.do(&wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 16 << 10}); err != nil {
+		if _, err := w.Do(&wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 16 << 10}); err != nil {
 			b.Fatal(err)
 		}
-		if _, err := w.do(&wire.Remove{Parent: w.root, Name: "x"}); err != nil {
+		if _, err := w.Do(&wire.Remove{Parent: w.Root, Name: "x"}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -8,31 +8,32 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Reading a hole asks every layer below: there is a limit to how many may be.
 func TestTheDepthOfAStackIsLimited(t *testing.T) {
 	w := newWorld(t)
-	w.cut = true
-	r, err := w.do(&wire.Make{Parent: w.root, Name: "f", Type: ashlar.TypeFile, Mode: 0o644})
+	w.LayerChangesDone = true
+	r, err := w.Do(&wire.Make{Parent: w.Root, Name: "f", Type: ashlar.TypeFile, Mode: 0o644})
 	if err != nil {
 		t.Fatal(err)
 	}
 	e := r.(*wire.Entry)
-	if _, err := w.do(&wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: 1, Size: 1}); err != nil {
+	if _, err := w.Do(&wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: 1, Size: 1}); err != nil {
 		t.Fatal(err)
 	}
 	clone := func(name string) error {
-		_, err := w.do(&wire.Clone{Source: e.Attr.Inode, Parent: w.root, Name: name})
+		_, err := w.Do(&wire.Clone{Source: e.Attr.Inode, Parent: w.Root, Name: name})
 		n := meta.AsNeedLayerChange(err)
 		if n == nil {
 			return err
 		}
-		if err := namespace.BeginLayerChange(&w.mem, n); err != nil {
+		if err := namespace.BeginLayerChange(&w.Mem, n); err != nil {
 			return err
 		}
-		_, err = w.do(&wire.Clone{Source: e.Attr.Inode, Parent: w.root, Name: name})
+		_, err = w.Do(&wire.Clone{Source: e.Attr.Inode, Parent: w.Root, Name: name})
 		return err
 	}
 	for i := range namespace.StackMax {
@@ -43,10 +44,10 @@ func TestTheDepthOfAStackIsLimited(t *testing.T) {
 	if err := clone("last"); ashlar.KindOf(err) != ashlar.TooManyLinks {
 		t.Fatalf("one more: %v", err)
 	}
-	if p := checkInvariants(&w.mem); len(p) > 0 {
+	if p := namespacetest.CheckInvariants(&w.Mem); len(p) > 0 {
 		t.Error(p)
 	}
-	if _, ok := w.mem.Get(key.Layer(e.Object.Layer)); !ok {
+	if _, ok := w.Mem.Get(key.Layer(e.Object.Layer)); !ok {
 		t.Error("the lowest layer has no record")
 	}
 }
@@ -55,24 +56,24 @@ func TestTheDepthOfAStackIsLimited(t *testing.T) {
 // data are asked. What one would not know of would show nowhere.
 func TestACutIsMadeInEveryGroupThatTheFileHasByThen(t *testing.T) {
 	w := newWorld(t)
-	r, err := w.do(&wire.Make{Parent: w.root, Name: "f", Type: ashlar.TypeFile, Mode: 0o644})
+	r, err := w.Do(&wire.Make{Parent: w.Root, Name: "f", Type: ashlar.TypeFile, Mode: 0o644})
 	if err != nil {
 		t.Fatal(err)
 	}
 	e := r.(*wire.Entry)
-	if _, err := w.do(&wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: 1, Size: 1}); err != nil {
+	if _, err := w.Do(&wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: 1, Size: 1}); err != nil {
 		t.Fatal(err)
 	}
-	_, err = w.do(&wire.Clone{Source: e.Attr.Inode, Parent: w.root, Name: "clone"})
+	_, err = w.Do(&wire.Clone{Source: e.Attr.Inode, Parent: w.Root, Name: "clone"})
 	n := meta.AsNeedLayerChange(err)
 	if n == nil {
 		t.Fatal(err)
 	}
-	if r, err = w.do(&wire.Grow{Inode: e.Attr.Inode, Layer: e.Object.Layer, Chunk: 1}); err != nil {
+	if r, err = w.Do(&wire.Grow{Inode: e.Attr.Inode, Layer: e.Object.Layer, Chunk: 1}); err != nil {
 		t.Fatal(err)
 	}
 	groups := r.(*wire.Entry).Object.Layout.AllGroups()
-	if err := namespace.BeginLayerChange(&w.mem, n); err != nil {
+	if err := namespace.BeginLayerChange(&w.Mem, n); err != nil {
 		t.Fatal(err)
 	}
 	if len(groups) < 2 || len(n.Cuts) != len(groups) {

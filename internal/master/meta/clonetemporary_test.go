@@ -7,19 +7,20 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestTemporaryClonesAreReadOnlyLimitedAndReaped(t *testing.T) {
 	w := newWorld(t)
-	w.cut = true
+	w.LayerChangesDone = true
 	do := func(m wire.Message) (*wire.Entry, error) {
-		r, err := w.do(m)
+		r, err := w.Do(m)
 		if n := meta.AsNeedLayerChange(err); n != nil {
-			if err := namespace.BeginLayerChange(&w.mem, n); err != nil {
+			if err := namespace.BeginLayerChange(&w.Mem, n); err != nil {
 				t.Fatal(err)
 			}
-			r, err = w.do(m)
+			r, err = w.Do(m)
 		}
 		e, _ := r.(*wire.Entry)
 		return e, err
@@ -27,7 +28,7 @@ func TestTemporaryClonesAreReadOnlyLimitedAndReaped(t *testing.T) {
 	must := func(m wire.Message) *wire.Entry {
 		t.Helper()
 		e, err := do(m)
-		if p := checkInvariants(&w.mem); err != nil || len(p) > 0 {
+		if p := namespacetest.CheckInvariants(&w.Mem); err != nil || len(p) > 0 {
 			t.Fatal(err, p)
 		}
 		return e
@@ -38,7 +39,7 @@ func TestTemporaryClonesAreReadOnlyLimitedAndReaped(t *testing.T) {
 			t.Errorf("%T: %v, want %v", m, err, want)
 		}
 	}
-	f := must(&wire.Make{Parent: w.root, Name: "f", Type: ashlar.TypeFile, Mode: 0o600})
+	f := must(&wire.Make{Parent: w.Root, Name: "f", Type: ashlar.TypeFile, Mode: 0o600})
 	clone := &wire.CloneTemporary{Source: f.Attr.Inode}
 	if e := must(clone); e.Attr.Inode != 0 {
 		t.Error("a file without data has a clone, which no limit would count")
@@ -51,24 +52,24 @@ func TestTemporaryClonesAreReadOnlyLimitedAndReaped(t *testing.T) {
 	refused(clone, ashlar.TooManyLinks)
 	refused(&wire.CloneTemporary{Source: last}, ashlar.Invalid)
 	refused(&wire.Open{Inode: last, Write: true}, ashlar.NotOwner)
-	refused(&wire.Link{Inode: last, Parent: w.root, Name: "kept"}, ashlar.NotExist)
+	refused(&wire.Link{Inode: last, Parent: w.Root, Name: "kept"}, ashlar.NotExist)
 
 	// A metadata restore empties a clone whose data is gone. That must not lower the usage of the volume.
 	emptied := &namespace.Content{Object: must(&wire.GetAttr{Inode: last}).Object}
-	if err := meta.Namespace.SetContent(&w.mem, 1, last, emptied); err != nil {
+	if err := meta.Namespace.SetContent(&w.Mem, 1, last, emptied); err != nil {
 		t.Fatal(err)
 	}
-	w.mem.Commit()
+	w.Mem.Commit()
 	must(&wire.GetAttr{Inode: last})
 
-	if err := namespace.Reap(&w.mem, last); err != nil {
+	if err := namespace.Reap(&w.Mem, last); err != nil {
 		t.Fatal(err)
 	}
-	w.mem.Commit()
-	if _, there := w.mem.Get(key.Inode(last)); there {
+	w.Mem.Commit()
+	if _, there := w.Mem.Get(key.Inode(last)); there {
 		t.Error("the clone has outlived its last close")
 	}
 	must(clone)
-	w.cred = ashlar.Cred{UID: 7, GID: 7}
+	w.Cred = ashlar.Cred{UID: 7, GID: 7}
 	refused(clone, ashlar.Permission)
 }

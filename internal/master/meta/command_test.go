@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -18,7 +19,7 @@ func (w *world) body(a args) wire.Message {
 	if m := w.namesBody(a); m != nil {
 		return m
 	}
-	ino := w.at(a.str("path"))
+	ino := w.At(a.str("path"))
 	switch a.d.Cmd {
 	case "stat":
 		return &wire.GetAttr{Inode: ino}
@@ -67,11 +68,11 @@ func (w *world) body(a args) wire.Message {
 	case "accessed":
 		m := &wire.Accessed{List: []wire.AccessTime{{Inode: ino, Was: int64(a.num("was")), At: int64(a.num("at"))}}}
 		if other := a.str("and"); other != "" {
-			m.List = append(m.List, wire.AccessTime{Inode: w.at(other), Was: int64(a.num("was")), At: int64(a.num("at"))})
+			m.List = append(m.List, wire.AccessTime{Inode: w.At(other), Was: int64(a.num("was")), At: int64(a.num("at"))})
 		}
 		return m
 	case "grow":
-		i := w.load(ino)
+		i := w.Load(ino)
 		return &wire.Grow{Inode: ino, Layer: i.Object.Layer - ashlar.LayerID(a.num("old")), Chunk: uint32(a.num("chunk"))}
 	}
 	return nil
@@ -81,9 +82,9 @@ func (w *world) namesBody(a args) wire.Message {
 	path := a.str("path")
 	switch a.d.Cmd {
 	case "make":
-		dir, name := w.split(path)
+		dir, name := w.Split(path)
 		m := &wire.Make{
-			Parent: dir, Name: name, Type: typeNames[a.str("type")], Mode: a.oct("mode"), Target: a.str("target"),
+			Parent: dir, Name: name, Type: namespacetest.TypeNames[a.str("type")], Mode: a.oct("mode"), Target: a.str("target"),
 			Rdev: uint32(a.num("rdev")), Exclusive: a.flag("exclusive"), Umask: a.oct("umask"),
 		}
 		if m.Unnamed = a.flag("unnamed"); m.Unnamed {
@@ -94,17 +95,17 @@ func (w *world) namesBody(a args) wire.Message {
 		}
 		return m
 	case "link":
-		dir, name := w.split(a.str("to"))
-		return &wire.Link{Inode: w.at(path), Parent: dir, Name: name}
+		dir, name := w.Split(a.str("to"))
+		return &wire.Link{Inode: w.At(path), Parent: dir, Name: name}
 	case "clone":
-		dir, name := w.split(a.str("to"))
-		return &wire.Clone{Source: w.at(path), Parent: dir, Name: name, Replace: a.flag("replace")}
+		dir, name := w.Split(a.str("to"))
+		return &wire.Clone{Source: w.At(path), Parent: dir, Name: name, Replace: a.flag("replace")}
 	case "unlink", "rmdir":
-		dir, name := w.split(path)
+		dir, name := w.Split(path)
 		return &wire.Remove{Parent: dir, Name: name, Dir: a.d.Cmd == "rmdir"}
 	case "rename":
-		from, old := w.split(path)
-		to, name := w.split(a.str("to"))
+		from, old := w.Split(path)
+		to, name := w.Split(a.str("to"))
 		m := &wire.Rename{OldParent: from, OldName: old, NewParent: to, NewName: name, Flags: uint32(a.num("flags"))}
 		if a.flag("noreplace") {
 			m.Flags |= wire.RenameNoReplace
@@ -178,16 +179,9 @@ func setAttr(a args, ino ashlar.Inode) wire.Message {
 
 // commitOf reports data; "old" is how far behind the named generation is.
 func (w *world) commitOf(a args, ino ashlar.Inode) wire.Message {
-	i := w.load(ino)
+	i := w.Load(ino)
 	gen := i.Object.Gen - ashlar.Generation(a.num("old"))
 	return &wire.Commit{Inode: ino, Layer: i.Object.Layer, Gen: gen, Size: a.num("size"), Mtime: int64(a.num("mtime"))}
-}
-
-func (w *world) load(ino ashlar.Inode) *namespace.Inode {
-	i := new(namespace.Inode)
-	_, _ = key.Load(&w.mem, key.Inode(ino), i)
-	i.Attr.Inode = ino
-	return i
 }
 
 // control runs commands that are not operations of a client.
@@ -195,31 +189,31 @@ func (w *world) control(a args) (string, bool) {
 	out := ""
 	switch a.d.Cmd {
 	case "as":
-		w.cred = ashlar.Cred{UID: uint32(a.num("uid")), GID: uint32(a.num("gid")), Checked: a.flag("checked")}
+		w.Cred = ashlar.Cred{UID: uint32(a.num("uid")), GID: uint32(a.num("gid")), Checked: a.flag("checked")}
 		if g := a.num("group"); g != 0 {
-			w.cred.Groups = []uint32{uint32(g)}
+			w.Cred.Groups = []uint32{uint32(g)}
 		}
 	case "hold", "release":
-		by := w.session + ashlar.SessionID(a.num("session"))
-		if ino := w.at(a.str("path")); a.d.Cmd == "hold" {
-			w.opens.Open(ino, by)
+		by := w.Session + ashlar.SessionID(a.num("session"))
+		if ino := w.At(a.str("path")); a.d.Cmd == "hold" {
+			w.Opens.Open(ino, by)
 		} else {
-			w.opens.Close(ino, by)
+			w.Opens.Close(ino, by)
 		}
 	case "groups":
-		w.env.Placer = metatest.Groups(a.num("n"))
+		w.Env.Placer = metatest.Groups(a.num("n"))
 	case "times":
-		i := w.load(w.at(a.str("path"))).Attr
+		i := w.Load(w.At(a.str("path"))).Attr
 		out = fmt.Sprintf("atime=%d mtime=%d ctime=%d btime=%d version=%d\n", i.Atime, i.Mtime, i.Ctime, i.Btime, i.Version)
 	case "where":
-		p, ok := namespace.Path(&w.mem, w.at(a.str("path")))
+		p, ok := namespace.Path(&w.Mem, w.At(a.str("path")))
 		out = fmt.Sprintf("%s %v\n", p, ok)
 	case "state":
-		out = w.state(a.str("kind"))
+		out = w.State(a.str("kind"))
 	default:
 		return w.background(a)
 	}
-	w.mem.Commit()
+	w.Mem.Commit()
 	return out, true
 }
 
@@ -229,84 +223,71 @@ func (w *world) background(a args) (string, bool) {
 	out := ""
 	switch a.d.Cmd {
 	case "orphans":
-		for _, ino := range namespace.Orphans(&w.mem, 0, 100) {
-			out += fmt.Sprintf("%d\n", short(ino))
+		for _, ino := range namespace.Orphans(&w.Mem, 0, 100) {
+			out += fmt.Sprintf("%d\n", namespacetest.Short(ino))
 		}
 	case "reap":
-		err = namespace.Reap(&w.mem, w.at(a.str("path")))
+		err = namespace.Reap(&w.Mem, w.At(a.str("path")))
 	case "deletions":
 		var ds []namespace.Deletion
-		ds, err = namespace.Deletions(&w.mem, 0, 100)
+		ds, err = namespace.Deletions(&w.Mem, 0, 100)
 		for _, d := range ds {
-			out += fmt.Sprintf("layer %d groups %v\n", short(d.Layer), d.Groups)
+			out += fmt.Sprintf("layer %d groups %v\n", namespacetest.Short(d.Layer), d.Groups)
 		}
 	case "deleted":
 		l := ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer"))
-		err = namespace.DeletionDone(&w.mem, ashlar.PGID(a.num("group")), []ashlar.LayerID{l})
+		err = namespace.DeletionDone(&w.Mem, ashlar.PGID(a.num("group")), []ashlar.LayerID{l})
 	case "layer-deleted": // in all its groups
-		w.mem.Delete(key.Deletion(ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer"))))
+		w.Mem.Delete(key.Deletion(ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer"))))
 	case "begin-cut":
-		i := w.load(w.at(a.str("path")))
-		err = namespace.BeginLayerChange(&w.mem, &namespace.NeedLayerChange{
+		i := w.Load(w.At(a.str("path")))
+		err = namespace.BeginLayerChange(&w.Mem, &namespace.NeedLayerChange{
 			Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: i.Object.Gen + 1 - ashlar.Generation(a.num("old")), Size: a.num("size"),
 		})
 	case "begin-freeze":
-		i := w.load(w.at(a.str("path")))
+		i := w.Load(w.At(a.str("path")))
 		n := &namespace.NeedLayerChange{Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: i.Object.Gen + 1, Freeze: true}
-		if err = namespace.BeginLayerChange(&w.mem, n); err == nil {
-			w.frozen = i.Object.Layer
+		if err = namespace.BeginLayerChange(&w.Mem, n); err == nil {
+			w.Frozen = i.Object.Layer
 		}
 	case "end-freeze": // whose operation came to nothing
-		err = meta.Namespace.FinishLayerChange(&w.mem, w.env.Now, w.frozen)
+		err = meta.Namespace.FinishLayerChange(&w.Mem, w.Env.Now, w.Frozen)
 	case "merges":
 		var ms []namespace.Merging
-		ms, _, err = namespace.Merges(&w.mem, 0, 100)
+		ms, _, err = namespace.Merges(&w.Mem, 0, 100)
 		for _, m := range ms {
-			out += fmt.Sprintf("layer %d into %d groups %v\n", short(m.Layer), short(m.Child), m.Groups)
+			out += fmt.Sprintf("layer %d into %d groups %v\n", namespacetest.Short(m.Layer), namespacetest.Short(m.Child), m.Groups)
 		}
 	case "merged":
 		var m namespace.Merging
-		m, _, err = namespace.MergeOf(&w.mem, ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer")))
+		m, _, err = namespace.MergeOf(&w.Mem, ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer")))
 		if err == nil {
-			err = namespace.MergeDone(&w.mem, &m, func(ashlar.PGID) bool { return false })
+			err = namespace.MergeDone(&w.Mem, &m, func(ashlar.PGID) bool { return false })
 		}
 	case "cut-done":
-		w.cut = a.str("is") != "false"
+		w.LayerChangesDone = a.str("is") != "false"
 	case "finish-cut":
-		err = meta.Namespace.FinishLayerChange(&w.mem, w.env.Now, w.load(w.at(a.str("path"))).Object.Layer)
+		err = meta.Namespace.FinishLayerChange(&w.Mem, w.Env.Now, w.Load(w.At(a.str("path"))).Object.Layer)
 	case "cuts":
 		var cuts []*namespace.NeedLayerChange
-		cuts, err = namespace.LayerChanges(&w.mem, key.VolumePartition)
+		cuts, err = namespace.LayerChanges(&w.Mem, key.VolumePartition)
 		for _, n := range cuts {
 			out += showError(n) + "\n"
 		}
 	case "recount":
 		var more bool
-		more, err = namespace.Recount(&w.mem, int(a.num("limit")))
+		more, err = namespace.Recount(&w.Mem, int(a.num("limit")))
 		out = fmt.Sprintf("more=%v\n", more)
 	case "reap-tree":
 		var more bool
-		more, err = namespace.ReapTree(&w.mem, w.env.Now, w.opens, int(a.num("limit")))
+		more, err = namespace.ReapTree(&w.Mem, w.Env.Now, w.Opens, int(a.num("limit")))
 		out = fmt.Sprintf("more=%v\n", more)
 	default:
 		return "", false
 	}
-	w.mem.Commit()
+	w.Mem.Commit()
 	if err != nil {
 		return showError(err) + "\n", true
 	}
 	return out, true
-}
-
-// state lists the keys of a kind, or all but results.
-func (w *world) state(kind string) string {
-	var b strings.Builder
-	w.mem.Scan(nil, []byte{0xff}, func(k, _ []byte) bool {
-		s := key.String(k)
-		if kind == "" && key.Kind(k[2]) != key.KindResult || kind != "" && strings.Contains(s, "/"+kind+"/") {
-			b.WriteString(s + "\n")
-		}
-		return true
-	})
-	return b.String()
 }

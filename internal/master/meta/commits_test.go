@@ -21,7 +21,7 @@ func TestSeveralCommitsAreOneChange(t *testing.T) {
 	}
 	m := &wire.Commits{}
 	for _, name := range []string{"a", "b", "c"} {
-		r, err := do(w.file(name))
+		r, err := do(w.File(name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -31,7 +31,7 @@ func TestSeveralCommitsAreOneChange(t *testing.T) {
 	for what, spoil := range map[string]func(*wire.Commits){
 		"another generation": func(m *wire.Commits) { m.List[2].Gen++ },
 		"a file twice":       func(m *wire.Commits) { m.List[2] = m.List[1] },
-		"a directory":        func(m *wire.Commits) { m.List[2].Inode = w.root },
+		"a directory":        func(m *wire.Commits) { m.List[2].Inode = w.Root },
 		"one too large":      func(m *wire.Commits) { m.List[2].Size = ashlar.FileSizeMax + 1 },
 	} {
 		bad := &wire.Commits{List: append([]wire.Commit(nil), m.List...)}
@@ -40,7 +40,7 @@ func TestSeveralCommitsAreOneChange(t *testing.T) {
 			t.Errorf("%s is taken", what)
 		}
 		for _, c := range m.List {
-			if i := w.load(c.Inode); i.Attr.Version != 1 || i.Attr.Size != 0 {
+			if i := w.Load(c.Inode); i.Attr.Version != 1 || i.Attr.Size != 0 {
 				t.Fatalf("%s: it was refused and changed something", what)
 			}
 		}
@@ -62,7 +62,7 @@ func TestSeveralCommitsAreOneChange(t *testing.T) {
 		if a.Inode != m.List[k].Inode || a.Size != m.List[k].Size || a.Mtime != 77 || a.Version != 2 {
 			t.Errorf("file %d: %+v", k, a)
 		}
-		is := w.load(a.Inode).Attr
+		is := w.Load(a.Inode).Attr
 		is.Blocks = 1 // of whatever size
 		if a.Blocks = min(a.Blocks, 1); k == 0 {
 			is.Blocks = 0
@@ -75,7 +75,7 @@ func TestSeveralCommitsAreOneChange(t *testing.T) {
 	if err != nil || cmp.Diff(first, again) != "" {
 		t.Errorf("the retry is answered otherwise: %v", err)
 	}
-	r, err := do(&wire.StatFS{Inode: w.root})
+	r, err := do(&wire.StatFS{Inode: w.Root})
 	if err != nil || r.(*wire.StatFSReply).Used != 300 {
 		t.Errorf("used: %+v %v", r, err)
 	}
@@ -87,24 +87,24 @@ func TestSeveralCommitsAreOneChange(t *testing.T) {
 // A quota refuses what a file grows by, unless whoever closed it was told that it is done.
 func TestNoQuotaRefusesWhatWasClosed(t *testing.T) {
 	w := newWorld(t)
-	if _, err := w.do(&wire.SetQuota{Inode: w.root, Set: wire.QuotaBytes, Bytes: 10}); err != nil {
+	if _, err := w.Do(&wire.SetQuota{Inode: w.Root, Set: wire.QuotaBytes, Bytes: 10}); err != nil {
 		t.Fatal(err)
 	}
-	r, err := w.do(w.file("a"))
+	r, err := w.Do(w.File("a"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	e := r.(*wire.Entry)
 	m := &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 100}
-	if _, err := w.do(m); !errors.Is(err, ashlar.Quota) {
+	if _, err := w.Do(m); !errors.Is(err, ashlar.Quota) {
 		t.Errorf("a file beyond the quota: %v", err)
 	}
 	m.Set.Valid = wire.CommitClosed
-	if r, err = w.do(m); err != nil || r.(*wire.Entry).Attr.Size != 100 {
+	if r, err = w.Do(m); err != nil || r.(*wire.Entry).Attr.Size != 100 {
 		t.Fatalf("one that was closed: %v", err)
 	}
 	m.Size, m.Set.Valid = 101, 0
-	if _, err := w.do(m); !errors.Is(err, ashlar.Quota) {
+	if _, err := w.Do(m); !errors.Is(err, ashlar.Quota) {
 		t.Errorf("more of it: %v", err)
 	}
 }
@@ -121,8 +121,8 @@ func (f fullGroups) Choose(pool uint32, n int, seed uint64) ([]ashlar.PGID, erro
 // a place for its data. There is none for what is larger.
 func TestANewFileHasAPlaceOnAFullPool(t *testing.T) {
 	w := newWorld(t)
-	w.env.Placer = fullGroups{8}
-	r, err := w.do(w.file("a"))
+	w.Env.Placer = fullGroups{8}
+	r, err := w.Do(w.File("a"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func TestANewFileHasAPlaceOnAFullPool(t *testing.T) {
 	if l := e.Object.Layout; len(l.Segments) != 1 || l.Limit != 1 {
 		t.Errorf("%+v", l)
 	}
-	if _, err := w.do(&wire.Grow{Inode: e.Attr.Inode, Layer: e.Object.Layer, Chunk: 1}); !errors.Is(err, ashlar.NoSpace) {
+	if _, err := w.Do(&wire.Grow{Inode: e.Attr.Inode, Layer: e.Object.Layer, Chunk: 1}); !errors.Is(err, ashlar.NoSpace) {
 		t.Errorf("a second chunk: %v", err)
 	}
 }

@@ -6,10 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"pgregory.net/rapid"
 )
 
 // node is a file or directory of the model: POSIX as one would tell it, with
@@ -46,8 +48,6 @@ func (n *node) holds(m *node) bool {
 	}
 	return false
 }
-
-const done = ashlar.Kind(0xffff) // no error
 
 // model is the file system as it should be.
 type model struct{ root *node }
@@ -86,7 +86,7 @@ func (m *model) make(d *node, name string, dir bool) ashlar.Kind {
 	if d.names[name] = (&node{nlink: 1}); dir {
 		d.names[name] = newDir()
 	}
-	return done
+	return namespacetest.NoError
 }
 
 func (m *model) link(f, d *node, name string) ashlar.Kind {
@@ -98,7 +98,7 @@ func (m *model) link(f, d *node, name string) ashlar.Kind {
 	}
 	f.nlink++
 	d.names[name] = f
-	return done
+	return namespacetest.NoError
 }
 
 func (m *model) remove(d *node, name string, dir bool) ashlar.Kind {
@@ -115,7 +115,7 @@ func (m *model) remove(d *node, name string, dir bool) ashlar.Kind {
 	}
 	n.nlink--
 	delete(d.names, name)
-	return done
+	return namespacetest.NoError
 }
 
 func (m *model) rename(d1 *node, n1 string, d2 *node, n2 string, flags uint32) ashlar.Kind {
@@ -135,10 +135,10 @@ func (m *model) rename(d1 *node, n1 string, d2 *node, n2 string, flags uint32) a
 	case to != nil && to.dir && to.holds(d1):
 		return ashlar.NotEmpty
 	case from == to:
-		return done
+		return namespacetest.NoError
 	case exchange:
 		d1.names[n1], d2.names[n2] = to, from
-		return done
+		return namespacetest.NoError
 	case to != nil && from.dir && !to.dir:
 		return ashlar.NotDir
 	case to != nil && !from.dir && to.dir:
@@ -151,13 +151,13 @@ func (m *model) rename(d1 *node, n1 string, d2 *node, n2 string, flags uint32) a
 	}
 	delete(d1.names, n1)
 	d2.names[n2] = from
-	return done
+	return namespacetest.NoError
 }
 
 // same compares a directory of the model with the state's.
 func (w *world) same(path string, n *node) error {
-	ino := w.at(path)
-	r, err := w.do(&wire.GetAttr{Inode: ino})
+	ino := w.At(path)
+	r, err := w.Do(&wire.GetAttr{Inode: ino})
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -168,7 +168,7 @@ func (w *world) same(path string, n *node) error {
 	if !n.dir {
 		return nil
 	}
-	r, err = w.do(&wire.Readdir{Inode: ino, Plus: true})
+	r, err = w.Do(&wire.Readdir{Inode: ino, Plus: true})
 	if err != nil {
 		return err
 	}
@@ -195,19 +195,19 @@ func step(t *rapid.T, w *world, m *model) {
 	var body wire.Message
 	switch rapid.IntRange(0, 7).Draw(t, "operation") {
 	case 0, 1:
-		body = &wire.Make{Parent: w.at(p), Name: n, Type: ashlar.TypeFile, Exclusive: true}
+		body = &wire.Make{Parent: w.At(p), Name: n, Type: ashlar.TypeFile, Exclusive: true}
 		want = m.make(m.at(p), n, false)
 	case 2:
-		body = &wire.Make{Parent: w.at(p), Name: n, Type: ashlar.TypeDir}
+		body = &wire.Make{Parent: w.At(p), Name: n, Type: ashlar.TypeDir}
 		want = m.make(m.at(p), n, true)
 	case 3:
 		files := append(m.paths(false), p)
 		f := rapid.SampledFrom(files).Draw(t, "file")
-		body = &wire.Link{Inode: w.at(f), Parent: w.at(p), Name: n}
+		body = &wire.Link{Inode: w.At(f), Parent: w.At(p), Name: n}
 		want = m.link(m.at(f), m.at(p), n)
 	case 4, 5:
 		isDir := rapid.Bool().Draw(t, "rmdir")
-		body = &wire.Remove{Parent: w.at(p), Name: n, Dir: isDir}
+		body = &wire.Remove{Parent: w.At(p), Name: n, Dir: isDir}
 		want = m.remove(m.at(p), n, isDir)
 	default:
 		p2, n2 := dir("new directory"), name.Draw(t, "new name")
@@ -215,11 +215,11 @@ func step(t *rapid.T, w *world, m *model) {
 			n2 = "d"
 		}
 		flags := uint32(rapid.IntRange(0, 2).Draw(t, "flags"))
-		body = &wire.Rename{OldParent: w.at(p), OldName: n, NewParent: w.at(p2), NewName: n2, Flags: flags}
+		body = &wire.Rename{OldParent: w.At(p), OldName: n, NewParent: w.At(p2), NewName: n2, Flags: flags}
 		want = m.rename(m.at(p), n, m.at(p2), n2, flags)
 	}
-	got := done
-	if _, err := w.do(body); err != nil {
+	got := namespacetest.NoError
+	if _, err := w.Do(body); err != nil {
 		got = ashlar.KindOf(err)
 	}
 	if got != want {
@@ -236,7 +236,7 @@ func TestNamespaceBehavesAsTheModel(t *testing.T) {
 		if err := w.same("/", m.root); err != nil {
 			rt.Fatal(err)
 		}
-		if p := checkInvariants(&w.mem); len(p) > 0 {
+		if p := namespacetest.CheckInvariants(&w.Mem); len(p) > 0 {
 			rt.Fatal(strings.Join(p, "\n"))
 		}
 	})
@@ -248,33 +248,33 @@ func TestInvariantsHoldWithOpenFilesAndReaping(t *testing.T) {
 		var held []ashlar.Inode
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
 			if files := m.paths(false); len(files) > 0 && rapid.Bool().Draw(rt, "hold") {
-				ino := w.at(rapid.SampledFrom(files).Draw(rt, "held"))
-				w.opens.Open(ino, 77)
+				ino := w.At(rapid.SampledFrom(files).Draw(rt, "held"))
+				w.Opens.Open(ino, 77)
 				held = append(held, ino)
 			}
 			step(rt, w, m)
 		}
-		if p := checkInvariants(&w.mem); len(p) > 0 {
+		if p := namespacetest.CheckInvariants(&w.Mem); len(p) > 0 {
 			rt.Fatal(strings.Join(p, "\n"))
 		}
 		for _, ino := range held {
-			w.opens.Close(ino, 77)
+			w.Opens.Close(ino, 77)
 		}
-		for _, ino := range namespace.Orphans(&w.mem, 0, 1000) {
-			if err := namespace.Reap(&w.mem, ino); err != nil {
+		for _, ino := range namespace.Orphans(&w.Mem, 0, 1000) {
+			if err := namespace.Reap(&w.Mem, ino); err != nil {
 				rt.Fatal(err)
 			}
 		}
-		if _, err := w.do(&wire.DeleteVolume{Name: "main", Force: true}); err != nil {
+		if _, err := w.Do(&wire.DeleteVolume{Name: "main", Force: true}); err != nil {
 			rt.Fatal(err)
 		}
 		for more := true; more; {
 			var err error
-			if more, err = namespace.ReapTree(&w.mem, w.env.Now, w.opens, rapid.IntRange(1, 5).Draw(rt, "limit")); err != nil {
+			if more, err = namespace.ReapTree(&w.Mem, w.Env.Now, w.Opens, rapid.IntRange(1, 5).Draw(rt, "limit")); err != nil {
 				rt.Fatal(err)
 			}
 		}
-		if left := w.state("inode") + w.state("dentry") + w.state("cookie") + w.state("link") + w.state("usage") + w.state("orphan"); left != "" {
+		if left := w.State("inode") + w.State("dentry") + w.State("cookie") + w.State("link") + w.State("usage") + w.State("orphan"); left != "" {
 			rt.Fatalf("left of a deleted volume:\n%s", left)
 		}
 	})
@@ -286,17 +286,17 @@ func TestReaddirMeetsWhatStaysExactlyOnce(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(t)
 		do := func(body wire.Message) {
-			if _, err := w.do(body); err != nil {
+			if _, err := w.Do(body); err != nil {
 				rt.Fatalf("%+v: %v", body, err)
 			}
 		}
 		for n := range 40 {
-			do(w.file(fmt.Sprintf("%s%d", []string{"stay", "go"}[n%2], n)))
+			do(w.File(fmt.Sprintf("%s%d", []string{"stay", "go"}[n%2], n)))
 		}
 		seen := map[string]int{}
 		cookie, last := uint64(0), uint64(0)
 		for n := 0; ; n++ {
-			r, err := w.do(&wire.Readdir{Inode: w.root, Cookie: cookie, Limit: uint32(rapid.IntRange(1, 7).Draw(rt, "limit"))})
+			r, err := w.Do(&wire.Readdir{Inode: w.Root, Cookie: cookie, Limit: uint32(rapid.IntRange(1, 7).Draw(rt, "limit"))})
 			if err != nil {
 				rt.Fatal(err)
 			}
@@ -312,14 +312,14 @@ func TestReaddirMeetsWhatStaysExactlyOnce(t *testing.T) {
 				break
 			}
 			if k := 2*n + 1; k < 40 && rapid.Bool().Draw(rt, "remove") {
-				do(&wire.Remove{Parent: w.root, Name: fmt.Sprintf("go%d", k)})
+				do(&wire.Remove{Parent: w.Root, Name: fmt.Sprintf("go%d", k)})
 			}
 			if n < 50 && rapid.Bool().Draw(rt, "make") {
-				do(w.file(fmt.Sprintf("new%d", n)))
+				do(w.File(fmt.Sprintf("new%d", n)))
 			}
 			if rapid.Bool().Draw(rt, "replace") { // over a name: it stays where it was
-				do(w.file(fmt.Sprintf("tmp%d", n)))
-				do(&wire.Rename{OldParent: w.root, OldName: fmt.Sprintf("tmp%d", n), NewParent: w.root, NewName: "stay20"})
+				do(w.File(fmt.Sprintf("tmp%d", n)))
+				do(&wire.Rename{OldParent: w.Root, OldName: fmt.Sprintf("tmp%d", n), NewParent: w.Root, NewName: "stay20"})
 			}
 		}
 		for n := 0; n < 40; n += 2 {

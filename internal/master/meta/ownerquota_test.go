@@ -8,8 +8,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
-	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/ownertest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -18,17 +18,6 @@ var (
 	anna, ben, staff = wire.QuotaOwner{ID: 1}, wire.QuotaOwner{ID: 2}, wire.QuotaOwner{Group: true, ID: 50}
 	allUsers         = wire.QuotaOwner{Default: true}
 )
-
-// countOwners makes one step of the initial count, and reports whether there may be more.
-func countOwners(t *testing.T, mem *metatest.Mem, limit int) bool {
-	t.Helper()
-	more, err := namespace.CountOwners(mem, limit)
-	if err != nil {
-		t.Fatal(err)
-	}
-	mem.Commit()
-	return more
-}
 
 func ownerKeys(tx key.Tx) (keys []string) {
 	lo, _ := key.Range(key.VolumePartition, key.KindOwnerTable)
@@ -41,18 +30,18 @@ func ownerKeys(tx key.Tx) (keys []string) {
 func TestOwnerCountersAreExactUnderRandomOperations(t *testing.T) {
 	stepsWhileCounting := 0
 	for seed := range uint64(30) {
-		w, r := newSnapshotWorld(t), rand.New(rand.NewPCG(seed, 3))
+		w, r := namespacetest.NewSnapshotWorld(t), rand.New(rand.NewPCG(seed, 3))
 		// The volume gets inodes with lower numbers than its root, and another volume's inodes lie between its own.
-		other := w.volume.Root
+		other := w.Volume.Root
 		reserve := func() ashlar.Inode {
-			return w.must(&wire.ReserveInodes{Inode: other, N: 2}).(*wire.ReserveInodesReply).First
+			return w.Must(&wire.ReserveInodes{Inode: other, N: 2}).(*wire.ReserveInodesReply).First
 		}
 		reserved := []ashlar.Inode{reserve(), reserve(), reserve()}
-		w.volume = w.must(&wire.SetVolume{Name: "w"}).(*wire.VolumeReply)
-		w.must(&wire.SetTrash{Volume: "w", Retention: int64(seed % 2)})
-		root := w.volume.Root
+		w.Volume = w.Must(&wire.SetVolume{Name: "w"}).(*wire.VolumeReply)
+		w.Must(&wire.SetTrash{Volume: "w", Retention: int64(seed % 2)})
+		root := w.Volume.Root
 		inodes := []ashlar.Inode{root}
-		var snapshots []takenSnapshot
+		var snapshots []namespacetest.TakenSnapshot
 		chown := func() *wire.SetAttr {
 			valid := []uint32{wire.SetUID, wire.SetGID, wire.SetUID | wire.SetGID, wire.SetGID | wire.SetMode}[r.IntN(4)]
 			return &wire.SetAttr{Inode: inodes[r.IntN(len(inodes))], Valid: valid, UID: r.Uint32N(3), GID: r.Uint32N(3), Mode: 0o2755}
@@ -61,43 +50,43 @@ func TestOwnerCountersAreExactUnderRandomOperations(t *testing.T) {
 			switch n := r.IntN(100); {
 			case n < 3:
 				set := []uint8{wire.QuotaBytes, wire.QuotaInodes, wire.QuotaRemove, wire.QuotaRemove}[r.IntN(4)]
-				_, _ = w.do(&wire.SetOwnerQuota{Root: root, Owner: []wire.QuotaOwner{anna, allUsers}[r.IntN(2)], Set: set, Bytes: 1 << 40, Inodes: 1 << 20})
+				_, _ = w.Do(&wire.SetOwnerQuota{Root: root, Owner: []wire.QuotaOwner{anna, allUsers}[r.IntN(2)], Set: set, Bytes: 1 << 40, Inodes: 1 << 20})
 			case n < 13:
-				countOwners(t, &w.mem, 1+r.IntN(4))
+				namespacetest.CountOwners(t, &w.Mem, 1+r.IntN(4))
 			case n < 25:
-				_, _ = w.do(chown())
+				_, _ = w.Do(chown())
 			case n < 30: // the second creation is refused after it has counted, because its number was not reserved
 				reserved = append(reserved, reserve())
 				k := r.IntN(len(reserved))
 				create := func(ino ashlar.Inode) wire.Journaled {
 					m := &wire.Make{Parent: root, Name: fmt.Sprint("j", ino), Type: ashlar.TypeFile, Exclusive: true}
-					return wire.Journaled{At: w.env.Now, UID: r.Uint32N(3), GID: r.Uint32N(3), Inode: ino, Body: m}
+					return wire.Journaled{At: w.Env.Now, UID: r.Uint32N(3), GID: r.Uint32N(3), Inode: ino, Body: m}
 				}
-				w.must(&wire.Journal{List: []wire.Journaled{create(reserved[k]), create(root + 1<<30)}})
+				w.Must(&wire.Journal{List: []wire.Journaled{create(reserved[k]), create(root + 1<<30)}})
 				inodes, reserved = append(inodes, reserved[k]), append(reserved[:k], reserved[k+1:]...)
 			case n < 33:
-				w.make(other, fmt.Sprint(step), ashlar.TypeFile)
+				w.Make(other, fmt.Sprint(step), ashlar.TypeFile)
 			case n < 38:
-				w.background(3)
-				w.useTrash(r)
+				w.Background(3)
+				w.UseTrash(r)
 			case n < 40 && len(snapshots) < 6:
-				snapshots = append(snapshots, w.take(&wire.CreateSnapshot{Volume: w.volume.ID}))
+				snapshots = append(snapshots, w.Take(&wire.CreateSnapshot{Volume: w.Volume.ID}))
 			case n < 41 && len(snapshots) > 0:
-				w.rollBack(snapshots[r.IntN(len(snapshots))], 1+r.IntN(20))
+				w.RollBack(snapshots[r.IntN(len(snapshots))], 1+r.IntN(20))
 			default:
-				w.change(r, &inodes, snapshots)
+				w.Change(r, &inodes, snapshots)
 			}
-			if problems := ownertest.Check(&w.mem); len(problems) > 0 {
+			if problems := ownertest.Check(&w.Mem); len(problems) > 0 {
 				t.Fatalf("seed %d, step %d: %q", seed, step, problems)
 			}
-			if w.must(&wire.GetOwnerQuotas{Inode: root}).(*wire.OwnerQuotas).Uncounted > 0 {
+			if w.Must(&wire.GetOwnerQuotas{Inode: root}).(*wire.OwnerQuotas).Uncounted > 0 {
 				stepsWhileCounting++
 			}
 		}
-		w.must(&wire.SetOwnerQuota{Root: root, Owner: staff, Set: wire.QuotaBytes, Bytes: 1})
-		for countOwners(t, &w.mem, 3) {
+		w.Must(&wire.SetOwnerQuota{Root: root, Owner: staff, Set: wire.QuotaBytes, Bytes: 1})
+		for namespacetest.CountOwners(t, &w.Mem, 3) {
 		}
-		if left, problems := w.must(&wire.GetOwnerQuotas{Inode: root}).(*wire.OwnerQuotas).Uncounted, checkInvariants(&w.mem); left > 0 || len(problems) > 0 {
+		if left, problems := w.Must(&wire.GetOwnerQuotas{Inode: root}).(*wire.OwnerQuotas).Uncounted, namespacetest.CheckInvariants(&w.Mem); left > 0 || len(problems) > 0 {
 			t.Fatalf("seed %d: %d inodes are not counted: %q", seed, left, problems)
 		}
 	}
@@ -107,53 +96,53 @@ func TestOwnerCountersAreExactUnderRandomOperations(t *testing.T) {
 }
 
 // ownerWorld has the bucket b, and the setgid directory /b/shared of the group staff.
-type ownerWorld struct{ *bucketWorld }
+type ownerWorld struct{ *namespacetest.BucketWorld }
 
 func newOwnerWorld(t *testing.T, s wire.BucketSettings) ownerWorld {
-	w := ownerWorld{newBucketWorld(t, 1, s)}
-	w.must(&wire.Make{Parent: w.at("/b"), Name: "shared", Type: ashlar.TypeDir})
-	w.must(&wire.SetAttr{Inode: w.at("/b/shared"), Valid: wire.SetGID | wire.SetMode, GID: staff.ID, Mode: 0o2777})
+	w := ownerWorld{namespacetest.NewBucketWorld(t, 1, s)}
+	w.Must(&wire.Make{Parent: w.At("/b"), Name: "shared", Type: ashlar.TypeDir})
+	w.Must(&wire.SetAttr{Inode: w.At("/b/shared"), Valid: wire.SetGID | wire.SetMode, GID: staff.ID, Mode: 0o2777})
 	for _, dir := range []string{"/", "/b"} {
-		w.must(&wire.SetAttr{Inode: w.at(dir), Valid: wire.SetMode, Mode: 0o777})
+		w.Must(&wire.SetAttr{Inode: w.At(dir), Valid: wire.SetMode, Mode: 0o777})
 	}
-	t.Cleanup(w.checkInvariants)
+	t.Cleanup(w.CheckInvariants)
 	return w
 }
 
 // as makes the following operations for a user, who is in its own group and in staff.
 func (w ownerWorld) as(uid uint32) {
-	w.cred = ashlar.Cred{UID: uid, GID: uid, Groups: []uint32{staff.ID}}
+	w.Cred = ashlar.Cred{UID: uid, GID: uid, Groups: []uint32{staff.ID}}
 }
 
 func (w ownerWorld) set(owner wire.QuotaOwner, set uint8, limit uint64) {
-	was := w.cred
+	was := w.Cred
 	w.as(0)
-	w.must(&wire.SetOwnerQuota{Root: w.root, Owner: owner, Set: set, Bytes: limit, Inodes: limit})
-	for w.cred = was; countOwners(w.t, &w.mem, 100); {
+	w.Must(&wire.SetOwnerQuota{Root: w.Root, Owner: owner, Set: set, Bytes: limit, Inodes: limit})
+	for w.Cred = was; namespacetest.CountOwners(w.T, &w.Mem, 100); {
 	}
 }
 
 func (w ownerWorld) create(want ashlar.Kind, path string) {
-	w.t.Helper()
-	dir, name := w.split(path)
-	w.expect(want, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile, Mode: 0o666})
+	w.T.Helper()
+	dir, name := w.Split(path)
+	w.Expect(want, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile, Mode: 0o666})
 }
 
 func (w ownerWorld) resize(want ashlar.Kind, path string, size uint64) {
-	w.t.Helper()
-	w.expect(want, &wire.SetAttr{Inode: w.at(path), Valid: wire.SetSize, Size: size})
+	w.T.Helper()
+	w.Expect(want, &wire.SetAttr{Inode: w.At(path), Valid: wire.SetSize, Size: size})
 }
 
 func (w ownerWorld) uses(owner wire.QuotaOwner, inodes, bytes uint64) {
-	w.t.Helper()
+	w.T.Helper()
 	var got wire.OwnerQuota
-	for _, q := range w.must(&wire.GetOwnerQuotas{Inode: w.root, All: true}).(*wire.OwnerQuotas).List {
+	for _, q := range w.Must(&wire.GetOwnerQuotas{Inode: w.Root, All: true}).(*wire.OwnerQuotas).List {
 		if q.Owner == owner {
 			got = q
 		}
 	}
 	if got.Inodes != inodes || got.Bytes != bytes {
-		w.t.Fatalf("%s uses %d inodes and %d bytes, want %d and %d", owner, got.Inodes, got.Bytes, inodes, bytes)
+		w.T.Fatalf("%s uses %d inodes and %d bytes, want %d and %d", owner, got.Inodes, got.Bytes, inodes, bytes)
 	}
 }
 
@@ -162,11 +151,11 @@ func TestAnOwnLimitOverridesTheDefaultAndRootHasNone(t *testing.T) {
 	w.set(allUsers, wire.QuotaBytes, 10)
 	w.set(allUsers, wire.QuotaInodes, 1)
 	w.set(ben, wire.QuotaBytes, 0)
-	for uid, want := range []struct{ size, second ashlar.Kind }{{done, done}, {ashlar.Quota, ashlar.Quota}, {done, ashlar.Quota}} {
+	for uid, want := range []struct{ size, second ashlar.Kind }{{namespacetest.NoError, namespacetest.NoError}, {ashlar.Quota, ashlar.Quota}, {namespacetest.NoError, ashlar.Quota}} {
 		w.as(uint32(uid))
 		name := fmt.Sprint("/f", uid)
-		w.create(done, name)
-		w.resize(done, name, 10)
+		w.create(namespacetest.NoError, name)
+		w.resize(namespacetest.NoError, name, 10)
 		w.resize(want.size, name, 11)
 		w.create(want.second, name+"-second")
 	}
@@ -176,57 +165,57 @@ func TestAnOwnLimitOverridesTheDefaultAndRootHasNone(t *testing.T) {
 	w.resize(ashlar.Quota, "/f2", 12)
 
 	for want, m := range map[ashlar.Kind][]*wire.SetOwnerQuota{
-		ashlar.NotExist: {{Root: w.root, Owner: ben, Set: wire.QuotaRemove}},
+		ashlar.NotExist: {{Root: w.Root, Owner: ben, Set: wire.QuotaRemove}},
 		ashlar.Invalid: {
-			{Root: w.root, Set: wire.QuotaBytes}, {Root: w.at("/b"), Owner: ben, Set: wire.QuotaBytes}, {Root: w.root, Owner: ben},
-			{Root: w.root, Owner: wire.QuotaOwner{Default: true, ID: 1}, Set: wire.QuotaBytes},
+			{Root: w.Root, Set: wire.QuotaBytes}, {Root: w.At("/b"), Owner: ben, Set: wire.QuotaBytes}, {Root: w.Root, Owner: ben},
+			{Root: w.Root, Owner: wire.QuotaOwner{Default: true, ID: 1}, Set: wire.QuotaBytes},
 		},
 	} {
 		for _, m := range m {
-			w.expect(want, m)
+			w.Expect(want, m)
 		}
 	}
 	w.as(anna.ID)
-	w.expect(ashlar.NotOwner, &wire.SetOwnerQuota{Root: w.root, Owner: anna, Set: wire.QuotaBytes})
+	w.Expect(ashlar.NotOwner, &wire.SetOwnerQuota{Root: w.Root, Owner: anna, Set: wire.QuotaBytes})
 }
 
 func TestOneLimitReturnsToTheDefaultWithoutANewCount(t *testing.T) {
 	w := newOwnerWorld(t, wire.BucketSettings{})
 	w.as(anna.ID)
-	w.create(done, "/f")
+	w.create(namespacetest.NoError, "/f")
 	w.set(anna, wire.QuotaBytes|wire.QuotaInodes, 1)
 	w.as(0)
-	w.must(&wire.SetOwnerQuota{Root: w.root, Owner: anna, Set: wire.QuotaRemove | wire.QuotaBytes, Bytes: 7})
-	r := w.must(&wire.GetOwnerQuotas{Inode: w.at("/f")}).(*wire.OwnerQuotas)
+	w.Must(&wire.SetOwnerQuota{Root: w.Root, Owner: anna, Set: wire.QuotaRemove | wire.QuotaBytes, Bytes: 7})
+	r := w.Must(&wire.GetOwnerQuotas{Inode: w.At("/f")}).(*wire.OwnerQuotas)
 	if want := (wire.OwnerQuota{Owner: anna, Inodes: 1, BytesLimit: 7, Own: wire.QuotaBytes}); r.Uncounted != 0 || len(r.List) != 1 || r.List[0] != want {
 		t.Errorf("got %+v, want only %+v", r, want)
 	}
-	w.expect(ashlar.Invalid, &wire.SetOwnerQuota{Root: w.root, Owner: anna, Set: wire.QuotaRemove | wire.QuotaRemove<<1})
+	w.Expect(ashlar.Invalid, &wire.SetOwnerQuota{Root: w.Root, Owner: anna, Set: wire.QuotaRemove | wire.QuotaRemove<<1})
 }
 
 func TestAnOwnerOverQuotaCanOnlyFreeSpace(t *testing.T) {
 	w := newOwnerWorld(t, wire.BucketSettings{})
 	w.as(anna.ID)
-	w.create(done, "/f")
-	w.resize(done, "/f", 100)
+	w.create(namespacetest.NoError, "/f")
+	w.resize(namespacetest.NoError, "/f", 100)
 	w.set(anna, wire.QuotaBytes|wire.QuotaInodes, 1)
-	f := w.load(w.at("/f"))
+	f := w.Load(w.At("/f"))
 	commit := wire.Commit{Inode: f.Attr.Inode, Layer: f.Object.Layer, Gen: f.Object.Gen, Size: 100}
-	w.must(&commit)
+	w.Must(&commit)
 	commit.Size++
-	w.expect(ashlar.Quota, &commit)
-	w.expect(ashlar.Quota, &wire.Reserve{Inode: f.Attr.Inode, Len: 1})
-	w.expect(ashlar.Quota, &wire.Clone{Source: f.Attr.Inode, Parent: w.root, Name: "clone"})
-	w.resize(done, "/f", 60)
+	w.Expect(ashlar.Quota, &commit)
+	w.Expect(ashlar.Quota, &wire.Reserve{Inode: f.Attr.Inode, Len: 1})
+	w.Expect(ashlar.Quota, &wire.Clone{Source: f.Attr.Inode, Parent: w.Root, Name: "clone"})
+	w.resize(namespacetest.NoError, "/f", 60)
 
 	// A hard link counts once, and an open file counts until it is closed.
-	w.must(&wire.Link{Inode: f.Attr.Inode, Parent: w.root, Name: "link"})
-	w.opens.Open(f.Attr.Inode, 77)
-	w.must(&wire.Remove{Parent: w.root, Name: "f"})
-	w.must(&wire.Remove{Parent: w.root, Name: "link"})
+	w.Must(&wire.Link{Inode: f.Attr.Inode, Parent: w.Root, Name: "link"})
+	w.Opens.Open(f.Attr.Inode, 77)
+	w.Must(&wire.Remove{Parent: w.Root, Name: "f"})
+	w.Must(&wire.Remove{Parent: w.Root, Name: "link"})
 	w.uses(anna, 1, 60)
-	clear(w.opens)
-	w.reap()
+	clear(w.Opens)
+	w.Reap()
 	w.uses(anna, 0, 0)
 }
 
@@ -235,20 +224,20 @@ func TestOnlyRootMovesUsageToAnOwnerWhoseQuotaIsFull(t *testing.T) {
 	w.set(staff, wire.QuotaBytes, 10)
 	w.set(ben, wire.QuotaBytes, 10)
 	w.as(anna.ID)
-	w.create(done, "/f")
-	w.resize(done, "/f", 11)
-	chgrp := &wire.SetAttr{Inode: w.at("/f"), Valid: wire.SetGID, GID: staff.ID}
-	w.expect(ashlar.Quota, chgrp)
-	w.create(done, "/b/shared/g")
+	w.create(namespacetest.NoError, "/f")
+	w.resize(namespacetest.NoError, "/f", 11)
+	chgrp := &wire.SetAttr{Inode: w.At("/f"), Valid: wire.SetGID, GID: staff.ID}
+	w.Expect(ashlar.Quota, chgrp)
+	w.create(namespacetest.NoError, "/b/shared/g")
 	w.resize(ashlar.Quota, "/b/shared/g", 11)
-	w.resize(done, "/f", 10)
-	w.must(chgrp)
+	w.resize(namespacetest.NoError, "/f", 10)
+	w.Must(chgrp)
 	w.uses(staff, 3, 10)
 
 	w.as(0)
-	w.must(&wire.Clone{Source: w.at("/f"), Parent: w.root, Name: "clone"})
+	w.Must(&wire.Clone{Source: w.At("/f"), Parent: w.Root, Name: "clone"})
 	for _, name := range []string{"/f", "/clone"} {
-		w.must(&wire.SetAttr{Inode: w.at(name), Valid: wire.SetUID, UID: ben.ID})
+		w.Must(&wire.SetAttr{Inode: w.At(name), Valid: wire.SetUID, UID: ben.ID})
 	}
 	w.uses(anna, 1, 0)
 	w.uses(ben, 2, 20)
@@ -256,62 +245,62 @@ func TestOnlyRootMovesUsageToAnOwnerWhoseQuotaIsFull(t *testing.T) {
 
 func TestTheTrashFreesAnOwnersQuotaAndARestoreMayExceedIt(t *testing.T) {
 	w := newOwnerWorld(t, wire.BucketSettings{})
-	w.must(&wire.SetTrash{Volume: "main", Retention: 1e12})
+	w.Must(&wire.SetTrash{Volume: "main", Retention: 1e12})
 	w.set(anna, wire.QuotaBytes, 10)
 	w.as(anna.ID)
-	w.create(done, "/old")
-	w.resize(done, "/old", 10)
-	w.must(&wire.Remove{Parent: w.root, Name: "old"})
-	w.create(done, "/new")
-	w.resize(done, "/new", 10)
+	w.create(namespacetest.NoError, "/old")
+	w.resize(namespacetest.NoError, "/old", 10)
+	w.Must(&wire.Remove{Parent: w.Root, Name: "old"})
+	w.create(namespacetest.NoError, "/new")
+	w.resize(namespacetest.NoError, "/new", 10)
 	w.as(0)
-	w.restoreTrash()
+	w.RestoreTrash()
 	w.uses(anna, 2, 20)
 }
 
 func TestOldVersionsAndUploadsCountTowardsTheirOwners(t *testing.T) {
-	w := newOwnerWorld(t, versioned)
+	w := newOwnerWorld(t, namespacetest.Versioned)
 	w.set(anna, wire.QuotaBytes, 25)
 	w.set(staff, wire.QuotaBytes, 8)
 	w.as(anna.ID)
-	w.put("k", 10)
-	w.put("k", 10)
+	w.Put("k", 10)
+	w.Put("k", 10)
 	w.uses(anna, 2, 20)
-	w.expect(ashlar.Quota, &wire.StageFiles{BucketRef: w.ref, Count: 1, Size: 6})
+	w.Expect(ashlar.Quota, &wire.StageFiles{BucketRef: w.Ref, Count: 1, Size: 6})
 
 	// No quota refuses the completion of an upload, so its parts must count towards the directory's group.
 	w.as(ben.ID)
-	w.expect(ashlar.Quota, w.putOf("shared/large", 9))
-	ref, _ := w.beginUpload("shared/upload")
-	if !w.uploadPart(ref, 1, 5) || w.uploadPart(ref, 2, 5) {
+	w.Expect(ashlar.Quota, w.PutOf("shared/large", 9))
+	ref, _ := w.BeginUpload("shared/upload")
+	if !w.UploadPart(ref, 1, 5) || w.UploadPart(ref, 2, 5) {
 		t.Fatal("exactly one part fits the quota of the group")
 	}
-	w.must(w.completionOf(ref, 5))
-	w.reap()
+	w.Must(w.CompletionOf(ref, 5))
+	w.Reap()
 	w.uses(staff, 2, 5)
 }
 
 func TestClientsLearnOfOwnerQuotas(t *testing.T) {
 	w := newOwnerWorld(t, wire.BucketSettings{})
 	w.as(anna.ID)
-	w.create(done, "/b/shared/f")
-	f := w.at("/b/shared/f")
+	w.create(namespacetest.NoError, "/b/shared/f")
+	f := w.At("/b/shared/f")
 	w.set(anna, wire.QuotaBytes, 7)
 	w.set(staff, wire.QuotaBytes, 9)
-	if r := *w.must(&wire.GetRoom{Inode: f}).(*wire.Room); r != (wire.Room{Tree: math.MaxUint64, User: 7, Group: 9, ByOwner: true}) {
+	if r := *w.Must(&wire.GetRoom{Inode: f}).(*wire.Room); r != (wire.Room{Tree: math.MaxUint64, User: 7, Group: 9, ByOwner: true}) {
 		t.Errorf("room: %+v", r)
 	}
 	// Clients before 0.13.0 know only StatFS, and the flag in the result of a journal.
-	if r := w.must(&wire.StatFS{Inode: f}).(*wire.StatFSReply); r.Left != 7 || r.InodesLeft != math.MaxUint64 {
+	if r := w.Must(&wire.StatFS{Inode: f}).(*wire.StatFSReply); r.Left != 7 || r.InodesLeft != math.MaxUint64 {
 		t.Errorf("without a limit on inodes: %+v", r)
 	}
 	w.set(ben, wire.QuotaInodes, 5)
-	if r := w.must(&wire.StatFS{Inode: w.root}).(*wire.StatFSReply); r.InodesLeft == math.MaxUint64 {
+	if r := w.Must(&wire.StatFS{Inode: w.Root}).(*wire.StatFSReply); r.InodesLeft == math.MaxUint64 {
 		t.Errorf("with a limit on inodes: %+v", r)
 	}
-	ino := w.must(&wire.ReserveInodes{Inode: w.root, N: 2}).(*wire.ReserveInodesReply).First
-	made := wire.Journaled{At: w.env.Now, UID: ben.ID, Inode: ino, Body: &wire.Make{Parent: w.root, Name: "j", Type: ashlar.TypeFile, Exclusive: true}}
-	if r := w.must(&wire.Journal{List: []wire.Journaled{made}}).(*wire.JournalReply); !r.Results[0].Limited {
+	ino := w.Must(&wire.ReserveInodes{Inode: w.Root, N: 2}).(*wire.ReserveInodesReply).First
+	made := wire.Journaled{At: w.Env.Now, UID: ben.ID, Inode: ino, Body: &wire.Make{Parent: w.Root, Name: "j", Type: ashlar.TypeFile, Exclusive: true}}
+	if r := w.Must(&wire.Journal{List: []wire.Journaled{made}}).(*wire.JournalReply); !r.Results[0].Limited {
 		t.Errorf("journal: %+v", r)
 	}
 }
@@ -320,10 +309,10 @@ func TestTheListOfOwnersContinuesOnFurtherPages(t *testing.T) {
 	w := newOwnerWorld(t, wire.BucketSettings{})
 	const owners = wire.OwnerQuotasMax + 5
 	for id := range uint32(owners) {
-		w.must(&wire.SetOwnerQuota{Root: w.root, Owner: wire.QuotaOwner{Group: id%2 == 0, ID: id + 1}, Set: wire.QuotaBytes, Bytes: 1})
+		w.Must(&wire.SetOwnerQuota{Root: w.Root, Owner: wire.QuotaOwner{Group: id%2 == 0, ID: id + 1}, Set: wire.QuotaBytes, Bytes: 1})
 	}
-	first := w.must(&wire.GetOwnerQuotas{Inode: w.root, All: true}).(*wire.OwnerQuotas)
-	second := w.must(&wire.GetOwnerQuotas{Inode: w.root, All: true, From: first.Next}).(*wire.OwnerQuotas)
+	first := w.Must(&wire.GetOwnerQuotas{Inode: w.Root, All: true}).(*wire.OwnerQuotas)
+	second := w.Must(&wire.GetOwnerQuotas{Inode: w.Root, All: true, From: first.Next}).(*wire.OwnerQuotas)
 	if !first.More || second.More || len(first.List)+len(second.List) != owners {
 		t.Errorf("pages of %d and %d owners, want %d in all", len(first.List), len(second.List), owners)
 	}
@@ -341,55 +330,55 @@ func (r readsOf) Get(k []byte) ([]byte, bool) {
 }
 
 func TestAVolumeWithoutOwnerQuotasHasNoRecordsAndReadsNone(t *testing.T) {
-	w := newSnapshotWorld(t)
-	root, reads := w.volume.Root, readsOf{w.tx, map[key.Kind]int{}}
-	w.must(&wire.SetOwnerQuota{Root: root, Owner: anna, Set: wire.QuotaBytes, Bytes: 5})
-	countOwners(t, &w.mem, 10)
-	w.must(&wire.SetOwnerQuota{Root: root, Owner: anna, Set: wire.QuotaRemove})
-	for countOwners(t, &w.mem, 1) {
+	w := namespacetest.NewSnapshotWorld(t)
+	root, reads := w.Volume.Root, readsOf{w.Tx, map[key.Kind]int{}}
+	w.Must(&wire.SetOwnerQuota{Root: root, Owner: anna, Set: wire.QuotaBytes, Bytes: 5})
+	namespacetest.CountOwners(t, &w.Mem, 10)
+	w.Must(&wire.SetOwnerQuota{Root: root, Owner: anna, Set: wire.QuotaRemove})
+	for namespacetest.CountOwners(t, &w.Mem, 1) {
 	}
-	w.tx = reads
-	w.write(w.make(root, "f", ashlar.TypeFile), "data")
+	w.Tx = reads
+	w.Write(w.Make(root, "f", ashlar.TypeFile), "data")
 	// The usage is read once by the creation, and once by the commit that has a new size.
 	if k := reads.kinds; k[key.KindOwnerTable]+k[key.KindOwnerUsage] > 0 || k[key.KindUsage] != 2 {
 		t.Errorf("reads by kind: %v", k)
 	}
 	var usage namespace.Usage
-	if _, err := key.Load(&w.mem, key.Usage(key.VolumePartition, w.volume.ID), &usage); err != nil {
+	if _, err := key.Load(&w.Mem, key.Usage(key.VolumePartition, w.Volume.ID), &usage); err != nil {
 		t.Fatal(err)
 	}
-	if usage.OwnerTable != 0 || ownerKeys(&w.mem) != nil {
-		t.Errorf("the usage names table %d, and these keys are left: %q", usage.OwnerTable, ownerKeys(&w.mem))
+	if usage.OwnerTable != 0 || ownerKeys(&w.Mem) != nil {
+		t.Errorf("the usage names table %d, and these keys are left: %q", usage.OwnerTable, ownerKeys(&w.Mem))
 	}
 }
 
 func TestOwnerRecordsAreDeletedWithTheirVolume(t *testing.T) {
-	w := newSnapshotWorld(t)
-	w.make(w.volume.Root, "f", ashlar.TypeFile)
-	w.must(&wire.SetOwnerQuota{Root: w.volume.Root, Owner: anna, Set: wire.QuotaBytes, Bytes: 5})
-	countOwners(t, &w.mem, 1)
-	w.must(&wire.DeleteVolume{Name: "v", Force: true})
-	_, err := namespace.ReapTree(w.tx, w.env.Now, w.opens, 100)
-	w.check(err)
-	for countOwners(t, &w.mem, 1) {
+	w := namespacetest.NewSnapshotWorld(t)
+	w.Make(w.Volume.Root, "f", ashlar.TypeFile)
+	w.Must(&wire.SetOwnerQuota{Root: w.Volume.Root, Owner: anna, Set: wire.QuotaBytes, Bytes: 5})
+	namespacetest.CountOwners(t, &w.Mem, 1)
+	w.Must(&wire.DeleteVolume{Name: "v", Force: true})
+	_, err := namespace.ReapTree(w.Tx, w.Env.Now, w.Opens, 100)
+	w.Check(err)
+	for namespacetest.CountOwners(t, &w.Mem, 1) {
 	}
-	if keys := ownerKeys(&w.mem); keys != nil {
+	if keys := ownerKeys(&w.Mem); keys != nil {
 		t.Errorf("left: %q", keys)
 	}
 }
 
 func TestTheInitialCountSkipsTheInodesOfOlderAndNewerVolumes(t *testing.T) {
-	w := newSnapshotWorld(t)
+	w := namespacetest.NewSnapshotWorld(t)
 	fill := func(prefix string) {
 		for n := range 50 {
-			w.make(w.volume.Root, fmt.Sprint(prefix, n), ashlar.TypeFile)
+			w.Make(w.Volume.Root, fmt.Sprint(prefix, n), ashlar.TypeFile)
 		}
 	}
 	fill("before")
-	root := w.must(&wire.SetVolume{Name: "small"}).(*wire.VolumeReply).Root
+	root := w.Must(&wire.SetVolume{Name: "small"}).(*wire.VolumeReply).Root
 	fill("after")
-	w.must(&wire.SetOwnerQuota{Root: root, Owner: anna, Set: wire.QuotaBytes, Bytes: 5})
-	if countOwners(t, &w.mem, 2); countOwners(t, &w.mem, 2) {
+	w.Must(&wire.SetOwnerQuota{Root: root, Owner: anna, Set: wire.QuotaBytes, Bytes: 5})
+	if namespacetest.CountOwners(t, &w.Mem, 2); namespacetest.CountOwners(t, &w.Mem, 2) {
 		t.Error("an empty volume needs more than one batch")
 	}
 }

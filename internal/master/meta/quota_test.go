@@ -5,19 +5,21 @@ import (
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"pgregory.net/rapid"
 )
 
 // tree lists every path there is, the root first.
 func (w *world) tree() (dirs, files []string) {
 	dirs = []string{"/"}
 	for n := 0; n < len(dirs); n++ {
-		lo, hi := key.Range64(key.KindCookie, w.at(dirs[n]))
-		w.mem.Scan(lo, hi, func(_, v []byte) bool {
+		lo, hi := key.Range64(key.KindCookie, w.At(dirs[n]))
+		w.Mem.Scan(lo, hi, func(_, v []byte) bool {
 			var l namespace.Listed
 			_ = key.Decode(v, &l)
 			p := strings.TrimSuffix(dirs[n], "/") + "/" + l.Name
@@ -35,13 +37,13 @@ func (w *world) tree() (dirs, files []string) {
 // quotaStep does one random thing to a tree with quotas.
 func quotaStep(t *rapid.T, w *world) {
 	dirs, files := w.tree()
-	dir := func() ashlar.Inode { return w.at(rapid.SampledFrom(dirs).Draw(t, "directory")) }
+	dir := func() ashlar.Inode { return w.At(rapid.SampledFrom(dirs).Draw(t, "directory")) }
 	name := func() string { return rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "name") }
 	file := func() ashlar.Inode {
 		if len(files) == 0 {
-			return w.root
+			return w.Root
 		}
-		return w.at(rapid.SampledFrom(files).Draw(t, "file"))
+		return w.At(rapid.SampledFrom(files).Draw(t, "file"))
 	}
 	var body wire.Message
 	switch rapid.IntRange(0, 11).Draw(t, "operation") {
@@ -66,13 +68,13 @@ func quotaStep(t *rapid.T, w *world) {
 			Bytes: uint64(rapid.IntRange(0, 200).Draw(t, "bytes")), Inodes: uint64(rapid.IntRange(0, 8).Draw(t, "inodes")),
 		}
 	default:
-		if _, err := namespace.Recount(&w.mem, rapid.IntRange(1, 3).Draw(t, "limit")); err != nil {
+		if _, err := namespace.Recount(&w.Mem, rapid.IntRange(1, 3).Draw(t, "limit")); err != nil {
 			t.Fatal(err)
 		}
-		w.mem.Commit()
+		w.Mem.Commit()
 		return
 	}
-	if _, err := w.do(body); ashlar.KindOf(err) == ashlar.Corrupt {
+	if _, err := w.Do(body); ashlar.KindOf(err) == ashlar.Corrupt {
 		t.Fatalf("%+v: %v", body, err)
 	}
 }
@@ -83,7 +85,7 @@ func TestQuotasCountWhatThereIs(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(t)
 		check := func() {
-			if p := checkInvariants(&w.mem); len(p) > 0 {
+			if p := namespacetest.CheckInvariants(&w.Mem); len(p) > 0 {
 				rt.Fatal(strings.Join(p, "\n"))
 			}
 		}
@@ -93,13 +95,13 @@ func TestQuotasCountWhatThereIs(t *testing.T) {
 		}
 		for n, more := 0, true; more; n++ {
 			var err error
-			if more, err = namespace.Recount(&w.mem, 2); err != nil || n > 10000 {
+			if more, err = namespace.Recount(&w.Mem, 2); err != nil || n > 10000 {
 				rt.Fatal("counting does not end", err)
 			}
-			w.mem.Commit()
+			w.Mem.Commit()
 		}
 		check()
-		if left := w.state("recount"); left != "" {
+		if left := w.State("recount"); left != "" {
 			rt.Fatal("left marked:\n" + left)
 		}
 	})
@@ -110,23 +112,23 @@ func TestQuotasCountWhatThereIs(t *testing.T) {
 func TestNothingGrowsBeyondAQuota(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(t)
-		do := func(body wire.Message) error { _, err := w.do(body); return err }
+		do := func(body wire.Message) error { _, err := w.Do(body); return err }
 		for _, d := range []string{"in", "out"} {
-			if err := do(&wire.Make{Parent: w.root, Name: d, Type: ashlar.TypeDir}); err != nil {
+			if err := do(&wire.Make{Parent: w.Root, Name: d, Type: ashlar.TypeDir}); err != nil {
 				rt.Fatal(err)
 			}
 		}
-		if err := do(&wire.SetQuota{Inode: w.at("/in"), Set: wire.QuotaBytes | wire.QuotaInodes, Bytes: 100, Inodes: 5}); err != nil {
+		if err := do(&wire.SetQuota{Inode: w.At("/in"), Set: wire.QuotaBytes | wire.QuotaInodes, Bytes: 100, Inodes: 5}); err != nil {
 			rt.Fatal(err)
 		}
 		refused := 0
 		for n := range rapid.IntRange(1, 60).Draw(rt, "steps") {
 			d := rapid.SampledFrom([]string{"/in", "/out"}).Draw(rt, "where")
 			_, files := w.tree()
-			var body wire.Message = &wire.Make{Parent: w.at(d), Name: fmt.Sprint(n), Type: ashlar.TypeFile}
+			var body wire.Message = &wire.Make{Parent: w.At(d), Name: fmt.Sprint(n), Type: ashlar.TypeFile}
 			if len(files) > 0 {
-				f, size := w.load(w.at(rapid.SampledFrom(files).Draw(rt, "file"))), uint64(rapid.IntRange(1, 70).Draw(rt, "size"))
-				g := w.load(w.at(rapid.SampledFrom(files).Draw(rt, "other")))
+				f, size := w.Load(w.At(rapid.SampledFrom(files).Draw(rt, "file"))), uint64(rapid.IntRange(1, 70).Draw(rt, "size"))
+				g := w.Load(w.At(rapid.SampledFrom(files).Draw(rt, "other")))
 				commit := func(i *namespace.Inode) wire.Commit {
 					return wire.Commit{Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: i.Object.Gen, Size: size}
 				}
@@ -139,20 +141,20 @@ func TestNothingGrowsBeyondAQuota(t *testing.T) {
 				case 2:
 					body = &wire.SetAttr{Inode: f.Attr.Inode, Valid: wire.SetSize, Size: f.Attr.Size + size}
 				case 3:
-					path, _ := namespace.Path(&w.mem, f.Attr.Inode)
-					dir, name := w.split(path)
-					body = &wire.Rename{OldParent: dir, OldName: name, NewParent: w.at(d), NewName: name}
+					path, _ := namespace.Path(&w.Mem, f.Attr.Inode)
+					dir, name := w.Split(path)
+					body = &wire.Rename{OldParent: dir, OldName: name, NewParent: w.At(d), NewName: name}
 				}
 			}
 			if ashlar.KindOf(do(body)) == ashlar.Quota {
 				refused++
 			}
 			var q namespace.Quota
-			if ok, err := key.Load(&w.mem, key.Quota(key.VolumePartition, 1), &q); !ok || err != nil || q.Bytes > 100 || q.Inodes > 5 {
+			if ok, err := key.Load(&w.Mem, key.Quota(key.VolumePartition, 1), &q); !ok || err != nil || q.Bytes > 100 || q.Inodes > 5 {
 				rt.Fatalf("%+v, %v after %+v", q, err, body)
 			}
 		}
-		if p := checkInvariants(&w.mem); len(p) > 0 {
+		if p := namespacetest.CheckInvariants(&w.Mem); len(p) > 0 {
 			rt.Fatal(strings.Join(p, "\n"))
 		}
 	})

@@ -14,45 +14,41 @@ import (
 )
 
 func (w *world) change(seq, lowest uint64, body wire.Message) (wire.Message, error) {
-	return w.evaluate(&wire.Operation{Session: w.session, Seq: seq, Lowest: lowest, Cred: w.cred, Body: body})
-}
-
-func (w *world) file(name string) *wire.Make {
-	return &wire.Make{Parent: w.root, Name: name, Type: ashlar.TypeFile, Mode: 0o644, Exclusive: true}
+	return w.Evaluate(&wire.Operation{Session: w.Session, Seq: seq, Lowest: lowest, Cred: w.Cred, Body: body})
 }
 
 // I-3: a retried operation takes effect once.
 func TestRetriedOperationIsAnsweredAgainAndDoneOnce(t *testing.T) {
 	w := newWorld(t)
-	first, err := w.change(2, 2, w.file("a"))
+	first, err := w.change(2, 2, w.File("a"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys := w.mem.Len()
-	again, err := w.change(2, 2, w.file("a"))
+	keys := w.Mem.Len()
+	again, err := w.change(2, 2, w.File("a"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(first, again); d != "" {
 		t.Errorf("the retry is answered otherwise:\n%s", d)
 	}
-	if w.mem.Len() != keys || w.note != "" {
-		t.Errorf("the retry changed something: %q", w.note)
+	if w.Mem.Len() != keys || w.Note != "" {
+		t.Errorf("the retry changed something: %q", w.Note)
 	}
 }
 
 // I-3: refusals are results too.
 func TestRetriedRefusalStaysARefusal(t *testing.T) {
 	w := newWorld(t)
-	_, _ = w.change(2, 2, w.file("a"))
-	_, first := w.change(3, 2, w.file("a"))
+	_, _ = w.change(2, 2, w.File("a"))
+	_, first := w.change(3, 2, w.File("a"))
 	if !errors.Is(first, ashlar.Exist) {
 		t.Fatal(first)
 	}
-	if _, err := w.change(4, 2, &wire.Remove{Parent: w.root, Name: "a"}); err != nil {
+	if _, err := w.change(4, 2, &wire.Remove{Parent: w.Root, Name: "a"}); err != nil {
 		t.Fatal(err)
 	}
-	_, again := w.change(3, 2, w.file("a"))
+	_, again := w.change(3, 2, w.File("a"))
 	if !errors.Is(again, ashlar.Exist) || again.Error() != first.Error() {
 		t.Errorf("first %v, then %v", first, again)
 	}
@@ -60,7 +56,7 @@ func TestRetriedRefusalStaysARefusal(t *testing.T) {
 
 func TestARefusalToBeRetriedIsNotKept(t *testing.T) {
 	w := newWorld(t)
-	r, err := w.change(2, 2, w.file("a"))
+	r, err := w.change(2, 2, w.File("a"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,10 +74,10 @@ func TestARefusalToBeRetriedIsNotKept(t *testing.T) {
 	if !errors.Is(err, ashlar.NotReady) {
 		t.Errorf("a client would not retry %v", err)
 	}
-	if len(w.mem.Batch()) != 0 {
+	if len(w.Mem.Batch()) != 0 {
 		t.Error("a NeedLayerChange wrote something")
 	}
-	w.cut = true
+	w.LayerChangesDone = true
 	_, err = w.change(4, 4, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 10})
 	if meta.AsNeedLayerChange(err) == nil {
 		t.Fatalf("a cut that was not begun counts as done: %v", err)
@@ -91,12 +87,12 @@ func TestARefusalToBeRetriedIsNotKept(t *testing.T) {
 func TestResultsBelowTheLowestAreDroppedAndRefused(t *testing.T) {
 	w := newWorld(t)
 	results := func() (n int) {
-		lo, hi := key.Range64(key.KindResult, w.session)
-		w.mem.Scan(lo, hi, func(_, _ []byte) bool { n++; return true })
+		lo, hi := key.Range64(key.KindResult, w.Session)
+		w.Mem.Scan(lo, hi, func(_, _ []byte) bool { n++; return true })
 		return n
 	}
 	for seq := uint64(2); seq < 500; seq++ {
-		if _, err := w.change(seq, seq, &wire.SetAttr{Inode: w.root, Valid: wire.SetMtimeNow}); err != nil {
+		if _, err := w.change(seq, seq, &wire.SetAttr{Inode: w.Root, Valid: wire.SetMtimeNow}); err != nil {
 			t.Fatal(err)
 		}
 		if n := results(); n > session.FloorStep {
@@ -104,11 +100,11 @@ func TestResultsBelowTheLowestAreDroppedAndRefused(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ seq, lowest uint64 }{{3, 499}, {3, 3}, {3, 1}} {
-		if _, err := w.change(c.seq, c.lowest, w.file("late")); !errors.Is(err, ashlar.OutcomeUnknown) {
+		if _, err := w.change(c.seq, c.lowest, w.File("late")); !errors.Is(err, ashlar.OutcomeUnknown) {
 			t.Errorf("seq %d, lowest %d: %v", c.seq, c.lowest, err)
 		}
 	}
-	if w.at("/late") != w.at("/nothing") {
+	if w.At("/late") != w.At("/nothing") {
 		t.Error("a late request was applied")
 	}
 }
@@ -116,29 +112,29 @@ func TestResultsBelowTheLowestAreDroppedAndRefused(t *testing.T) {
 func TestUnansweredOperationsOfASessionAreBounded(t *testing.T) {
 	w := newWorld(t)
 	last := uint64(1 + ashlar.SessionWindow)
-	if _, err := w.change(last, 2, w.file("last")); err != nil {
+	if _, err := w.change(last, 2, w.File("last")); err != nil {
 		t.Errorf("the last of the window: %v", err)
 	}
-	if _, err := w.change(last+1, 2, w.file("beyond")); !errors.Is(err, ashlar.Overloaded) {
+	if _, err := w.change(last+1, 2, w.File("beyond")); !errors.Is(err, ashlar.Overloaded) {
 		t.Errorf("beyond the window: %v", err)
 	}
-	if _, err := w.change(2+ashlar.SessionWindow, 0, w.file("beyond")); !errors.Is(err, ashlar.Overloaded) {
+	if _, err := w.change(2+ashlar.SessionWindow, 0, w.File("beyond")); !errors.Is(err, ashlar.Overloaded) {
 		t.Errorf("beyond the window, lowest not told: %v", err)
 	}
-	if _, err := w.change(0, 0, w.file("none")); !errors.Is(err, ashlar.Invalid) {
+	if _, err := w.change(0, 0, w.File("none")); !errors.Is(err, ashlar.Invalid) {
 		t.Errorf("no sequence: %v", err)
 	}
 }
 
 func TestOperationsGivenUpDoNotFillTheWindow(t *testing.T) {
 	w := newWorld(t)
-	if _, err := w.change(5000, 5000, w.file("a")); err != nil {
+	if _, err := w.change(5000, 5000, w.File("a")); err != nil {
 		t.Error(err)
 	}
-	if n := len(w.state("result")); n == 0 {
+	if n := len(w.State("result")); n == 0 {
 		t.Error("the result was not kept")
 	}
-	if _, err := w.change(1, 1, w.file("b")); !errors.Is(err, ashlar.OutcomeUnknown) {
+	if _, err := w.change(1, 1, w.File("b")); !errors.Is(err, ashlar.OutcomeUnknown) {
 		t.Errorf("an older one: %v", err)
 	}
 }
@@ -146,19 +142,19 @@ func TestOperationsGivenUpDoNotFillTheWindow(t *testing.T) {
 // I-7: a session that is lost changes and reads nothing more.
 func TestLostSessionCannotOperate(t *testing.T) {
 	for name, end := range map[string]func(w *world) error{
-		"lost":   func(w *world) error { _, err := session.Lose(&w.mem, w.session, 0); return err },
-		"closed": func(w *world) error { return session.Close(&w.mem, w.session) },
+		"lost":   func(w *world) error { _, err := session.Lose(&w.Mem, w.Session, 0); return err },
+		"closed": func(w *world) error { return session.Close(&w.Mem, w.Session) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
 			if err := end(w); err != nil {
 				t.Fatal(err)
 			}
-			w.mem.Commit()
-			if _, err := w.do(w.file("a")); !errors.Is(err, ashlar.NoSession) {
+			w.Mem.Commit()
+			if _, err := w.Do(w.File("a")); !errors.Is(err, ashlar.NoSession) {
 				t.Errorf("change: %v", err)
 			}
-			if _, err := w.do(&wire.GetAttr{Inode: w.root}); !errors.Is(err, ashlar.NoSession) {
+			if _, err := w.Do(&wire.GetAttr{Inode: w.Root}); !errors.Is(err, ashlar.NoSession) {
 				t.Errorf("read: %v", err)
 			}
 			if _, err := w.change(1, 1, &wire.SetVolume{Name: "main"}); !errors.Is(err, ashlar.NoSession) {
@@ -171,7 +167,7 @@ func TestLostSessionCannotOperate(t *testing.T) {
 func TestOtherOperationsAreTheClustersAndExactlyOnceToo(t *testing.T) {
 	w := newWorld(t)
 	calls := 0
-	w.env.Cluster = func(tx meta.Tx, now int64, body wire.Message) (wire.Message, string, error) {
+	w.Env.Cluster = func(tx meta.Tx, now int64, body wire.Message) (wire.Message, string, error) {
 		calls++
 		if _, ok := body.(*wire.DeletePool); ok {
 			return nil, "", ashlar.E("delete pool", ashlar.Busy, "", errors.New("in use"))
@@ -190,17 +186,17 @@ func TestOtherOperationsAreTheClustersAndExactlyOnceToo(t *testing.T) {
 	if calls != 2 {
 		t.Errorf("%d calls for two operations", calls)
 	}
-	w.env.Cluster = nil
-	if _, err := w.do(&wire.GetGroups{}); !errors.Is(err, ashlar.Unsupported) {
+	w.Env.Cluster = nil
+	if _, err := w.Do(&wire.GetGroups{}); !errors.Is(err, ashlar.Unsupported) {
 		t.Errorf("with nobody to ask: %v", err)
 	}
 }
 
 func TestDamagedRecordIsAnErrorThatNamesItsKey(t *testing.T) {
 	w := newWorld(t)
-	w.mem.Set(key.Inode(w.root), []byte{99})
-	w.mem.Commit()
-	_, err := w.do(&wire.GetAttr{Inode: w.root})
+	w.Mem.Set(key.Inode(w.Root), []byte{99})
+	w.Mem.Commit()
+	_, err := w.Do(&wire.GetAttr{Inode: w.Root})
 	if !errors.Is(err, ashlar.Corrupt) || err.Error() != "read metadata 1/inode/1: corrupt: decode: corrupt: the metadata record has the unsupported version 99, expected 2" {
 		t.Error(err)
 	}

@@ -1,4 +1,4 @@
-package meta_test
+package bucket_test
 
 import (
 	"maps"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -23,7 +24,7 @@ type treeName struct {
 
 // tree returns the names below a directory, each directory before its contents.
 func (w *bucketWorld) tree(dir ashlar.Inode, base string) (all []treeName) {
-	for _, e := range w.must(&wire.Readdir{Inode: dir, Plus: true}).(*wire.ReaddirReply).Entries {
+	for _, e := range w.Must(&wire.Readdir{Inode: dir, Plus: true}).(*wire.ReaddirReply).Entries {
 		if e.Name == wire.SnapshotsDir {
 			continue
 		} else if e.Type == ashlar.TypeDir {
@@ -38,7 +39,7 @@ func (w *bucketWorld) tree(dir ashlar.Inode, base string) (all []treeName) {
 
 func (w *bucketWorld) removeTree(dir ashlar.Inode) {
 	for _, n := range slices.Backward(w.tree(dir, "")) {
-		w.must(&wire.Remove{Parent: n.parent, Name: n.Name, Dir: n.Type == ashlar.TypeDir})
+		w.Must(&wire.Remove{Parent: n.parent, Name: n.Name, Dir: n.Type == ashlar.TypeDir})
 	}
 }
 
@@ -55,8 +56,8 @@ type mixed struct {
 
 // fileChange returns a random operation of a mount, and the inode that it concerns.
 func (m *mixed) fileChange() (wire.Message, *ashlar.Attr) {
-	names := m.tree(m.root, "")
-	dirs := []ashlar.Inode{m.root, m.dir, m.dir}
+	names := m.tree(m.Root, "")
+	dirs := []ashlar.Inode{m.Root, m.dir, m.dir}
 	for _, n := range names {
 		if n.Type == ashlar.TypeDir {
 			dirs = append(dirs, n.Inode)
@@ -79,7 +80,7 @@ func (m *mixed) fileChange() (wire.Message, *ashlar.Attr) {
 		&wire.Rename{OldParent: from.parent, OldName: from.Name, NewParent: dir, NewName: name, Flags: pick[uint32](w, 0, 0, wire.RenameExchange, wire.RenameWhiteout)},
 		&wire.Link{Inode: ino, Parent: dir, Name: name},
 		&wire.Link{Inode: ino, Parent: pick(w, dirs...), Name: pick(w, fileNames...)},
-		&wire.SetAttr{Inode: ino, Valid: pick[uint32](w, wire.SetMode, wire.SetSize, wire.SetMtime), Mode: 0o700, Size: m.rng.Uint64N(9), Mtime: 5},
+		&wire.SetAttr{Inode: ino, Valid: pick[uint32](w, wire.SetMode, wire.SetSize, wire.SetMtime), Mode: 0o700, Size: m.Rand.Uint64N(9), Mtime: 5},
 		&wire.Open{Inode: ino, Write: true, Truncate: true},
 		&wire.Reserve{Inode: ino, Len: 3},
 		&wire.Clone{Source: other.Inode, Parent: pick(w, dir, from.parent), Name: pick(w, name, from.Name), Replace: true},
@@ -92,9 +93,9 @@ func (m *mixed) fileChange() (wire.Message, *ashlar.Attr) {
 
 // forgedRecord returns S3 metadata with a version ID that is taken, or that is about to be given out.
 func (m *mixed) forgedRecord(ino ashlar.Inode) []byte {
-	next, _, err := key.LoadNumber(&m.mem, key.Counter(key.VolumePartition, key.CounterID))
-	m.background(err)
-	id := ashlar.InPartition[uint64](key.VolumePartition, next+m.rng.Uint64N(16)-8)
+	next, _, err := key.LoadNumber(&m.Mem, key.Counter(key.VolumePartition, key.CounterID))
+	m.Background(err)
+	id := ashlar.InPartition[uint64](key.VolumePartition, next+m.Rand.Uint64N(16)-8)
 	c, version, content, modified := wire.Encoder(nil), uint8(1), uint64(2), int64(1)
 	wire.U8(c, &version)
 	wire.U64(c, &ino)
@@ -110,14 +111,14 @@ func (m *mixed) stepFile() {
 	body, attr := m.fileChange()
 	switch body.(type) {
 	case *wire.Remove, *wire.Rename, *wire.Link, *wire.SetAttr, *wire.SetXattr, *wire.RemoveXattr:
-		j := wire.Journal{List: []wire.Journaled{{At: m.env.Now + int64(pick(m.bucketWorld, 0, 5000*time.Hour)), Inode: attr.Inode, Was: attr.Ctime, Body: body}}}
-		m.history = append(m.history, "next: "+show(body))
+		j := wire.Journal{List: []wire.Journaled{{At: m.Env.Now + int64(pick(m.bucketWorld, 0, 5000*time.Hour)), Inode: attr.Inode, Was: attr.Ctime, Body: body}}}
+		m.History = append(m.History, "next: "+namespacetest.Show(body))
 		body = pick[wire.Message](m.bucketWorld, body, body, &j, &wire.Replay{Journal: j, Expect: make([]wire.Expected, 1)})
 	}
 	if m.one(10) {
-		m.opens.Open(attr.Inode, 77)
+		m.Opens.Open(attr.Inode, 77)
 	}
-	_, _ = m.try(body) // most refusals are legitimate, and check finds a wrong success
+	_, _ = m.Try(body) // most refusals are legitimate, and check finds a wrong success
 }
 
 func (m *mixed) stepBucket() {
@@ -129,24 +130,24 @@ func (m *mixed) stepBucket() {
 	}
 	lock := wire.ObjectLock{}
 	if m.lockable && m.one(2) {
-		lock = wire.ObjectLock{Mode: wire.Compliance, Until: m.env.Now + int64(500*time.Hour)}
+		lock = wire.ObjectLock{Mode: wire.Compliance, Until: m.Env.Now + int64(500*time.Hour)}
 	}
 	var body wire.Message
-	switch n := m.rng.IntN(12); {
+	switch n := m.Rand.IntN(12); {
 	case n < 5:
-		put := m.putOf(name, pick[uint64](w, 0, 5))
+		put := m.PutOf(name, pick[uint64](w, 0, 5))
 		put.Lock, body = lock, put
 	case n < 8:
-		body = &wire.DeleteObject{BucketRef: m.ref, Key: name, Version: pick(w, id, id, wire.LatestVersion), Bypass: true}
+		body = &wire.DeleteObject{BucketRef: m.Ref, Key: name, Version: pick(w, id, id, wire.LatestVersion), Bypass: true}
 	case n < 10:
-		body = &wire.SetObject{BucketRef: m.ref, Key: name, Version: id, SetTags: m.one(2), SetRetention: m.lockable, Lock: lock, Bypass: true}
+		body = &wire.SetObject{BucketRef: m.Ref, Key: name, Version: id, SetTags: m.one(2), SetRetention: m.lockable, Lock: lock, Bypass: true}
 	case n == 10:
-		body = &wire.SetBucket{BucketRef: m.ref, SetVersioning: true, Settings: wire.BucketSettings{Versioning: wire.Versioning(m.rng.IntN(3))}}
+		body = &wire.SetBucket{BucketRef: m.Ref, SetVersioning: true, Settings: wire.BucketSettings{Versioning: wire.Versioning(m.Rand.IntN(3))}}
 	default:
 		m.stepUpload(name)
 		return
 	}
-	r, err := m.try(body)
+	r, err := m.Try(body)
 	if o, ok := r.(*wire.BucketObject); ok && err == nil {
 		m.checkOutcome(body, o)
 	}
@@ -154,40 +155,40 @@ func (m *mixed) stepBucket() {
 
 func (m *mixed) stepUpload(name string) {
 	if len(m.uploads) == 0 {
-		if ref, ok := m.beginUpload(name); ok {
+		if ref, ok := m.BeginUpload(name); ok {
 			m.uploads = append(m.uploads, ref)
 		}
-	} else if m.uploadPart(m.uploads[0], 1+m.rng.Uint32N(3), 7); m.one(3) {
-		m.must(m.completionOf(m.uploads[0], 7)) // no quota refuses it
+	} else if m.UploadPart(m.uploads[0], 1+m.Rand.Uint32N(3), 7); m.one(3) {
+		m.Must(m.CompletionOf(m.uploads[0], 7)) // no quota refuses it
 		m.uploads = nil
 	}
 }
 
 func (m *mixed) checkOutcome(body wire.Message, o *wire.BucketObject) {
-	got := m.get(o.Key, wire.LatestVersion)
+	got := m.Get(o.Key, wire.LatestVersion)
 	switch b := body.(type) {
 	case *wire.PutObject:
 		if got == nil || rowOf(got) != rowOf(o) || got.Info.ETag != b.Info.ETag {
-			m.fatalf("put %+v, got %+v", o, got)
+			m.Fatalf("put %+v, got %+v", o, got)
 		}
 	case *wire.DeleteObject:
 		// The directory of a quota or a bucket stays, and is an object while it is empty.
 		if b.Version == wire.LatestVersion && got != nil && !got.Marker && !strings.HasSuffix(b.Key, "/") {
-			m.fatalf("%+v is left", got)
+			m.Fatalf("%+v is left", got)
 		}
 		return
 	}
 	if o.Lock.Mode == wire.Compliance {
-		m.locked = append(m.locked, m.get(o.Key, o.Version))
+		m.locked = append(m.locked, m.Get(o.Key, o.Version))
 	}
 }
 
 func (m *mixed) checkLocked() {
 	for _, was := range m.locked {
-		got := m.get(was.Key, was.Version)
+		got := m.Get(was.Key, was.Version)
 		if got == nil || got.Inode != was.Inode || got.Content != was.Content || got.Size != was.Size || got.Info.ETag != was.Info.ETag ||
 			got.Lock.Mode != wire.Compliance || got.Lock.Until < was.Lock.Until {
-			m.fatalf("the locked version %+v\nhas become %+v", was, got)
+			m.Fatalf("the locked version %+v\nhas become %+v", was, got)
 		}
 	}
 }
@@ -202,14 +203,14 @@ func (m *mixed) check() {
 			continue
 		}
 		names[n.path] = true
-		if got := m.get(n.path, wire.LatestVersion); n.Type == ashlar.TypeFile && (got == nil || got.Inode != n.Inode || got.Size != n.Attr.Size) {
-			m.fatalf("the file %q is the object %+v", n.path, got)
+		if got := m.Get(n.path, wire.LatestVersion); n.Type == ashlar.TypeFile && (got == nil || got.Inode != n.Inode || got.Size != n.Attr.Size) {
+			m.Fatalf("the file %q is the object %+v", n.path, got)
 		}
 	}
 	for n, r := range versions {
 		names[r.Key] = true
-		if got := m.get(r.Key, r.Version); got == nil || rowOf(got) != r || n > 0 && versions[n-1].Key > r.Key {
-			m.fatalf("listed %+v, got %+v", r, got)
+		if got := m.Get(r.Key, r.Version); got == nil || rowOf(got) != r || n > 0 && versions[n-1].Key > r.Key {
+			m.Fatalf("listed %+v, got %+v", r, got)
 		}
 	}
 	for _, name := range m.keys {
@@ -217,34 +218,34 @@ func (m *mixed) check() {
 	}
 	var current []row
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if got := m.get(name, wire.LatestVersion); got != nil && !got.Marker {
+		if got := m.Get(name, wire.LatestVersion); got != nil && !got.Marker {
 			current = append(current, rowOf(got))
 		}
 	}
 	m.checkListings(wire.ListCurrent, current, delimiters...)
 	m.checkListings(wire.ListVersions, versions, delimiters...)
-	m.checkInvariants()
+	m.CheckInvariants()
 }
 
 // Whatever mounts do, a file is an object, listings agree with lookups, a locked version stays as it
 // is, and nothing leaks.
 func TestABucketStaysConsistentUnderFileOperations(t *testing.T) {
 	forSeeds(t, func(w *bucketWorld, s wire.BucketSettings) {
-		m := &mixed{bucketWorld: w, dir: w.at("/b"), lockable: s.ObjectLock, keys: w.randomKeys()}
+		m := &mixed{bucketWorld: w, dir: w.At("/b"), lockable: s.ObjectLock, keys: w.randomKeys()}
 		for n := range 150 {
 			pick(w, m.stepFile, m.stepFile, m.stepBucket)()
 			if w.one(4) {
-				w.backfill(1)
+				w.Backfill(1)
 			}
 			if m.checkLocked(); n%15 == 14 {
 				m.check()
-				m.reap()
+				m.Reap()
 			}
 		}
 		w.endLocks()
 		w.removeTree(m.dir)
 		w.purge()
-		w.removeTree(w.root)
+		w.removeTree(w.Root)
 		w.checkNothingLeaks()
 	})
 }

@@ -1,4 +1,4 @@
-package meta_test
+package filescan_test
 
 import (
 	"slices"
@@ -7,19 +7,20 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/filescan"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
 
 func TestAScanFindsEveryNameOfAFileWithAnyPageSize(t *testing.T) {
-	w := newBucketWorld(t, 1, versioned)
-	old, current := w.put("dir/a", 10), w.put("dir/a", 20)
-	w.put("not//a/path", 30)
-	w.must(&wire.BeginUpload{BucketRef: w.ref, Key: "big"})
-	root := w.must(&wire.FindVolume{Name: "main"}).(*wire.VolumeReply).Root
-	file := w.must(&wire.Make{Parent: root, Name: "first", Type: ashlar.TypeFile, Mode: 0o644}).(*wire.Entry)
-	w.must(&wire.Link{Inode: file.Attr.Inode, Parent: root, Name: "second"})
-	other := w.must(&wire.Make{Parent: root, Name: "other", Type: ashlar.TypeFile, Mode: 0o644}).(*wire.Entry)
+	w := namespacetest.NewBucketWorld(t, 1, namespacetest.Versioned)
+	old, current := w.Put("dir/a", 10), w.Put("dir/a", 20)
+	w.Put("not//a/path", 30)
+	w.Must(&wire.BeginUpload{BucketRef: w.Ref, Key: "big"})
+	root := w.Must(&wire.FindVolume{Name: "main"}).(*wire.VolumeReply).Root
+	file := w.Must(&wire.Make{Parent: root, Name: "first", Type: ashlar.TypeFile, Mode: 0o644}).(*wire.Entry)
+	w.Must(&wire.Link{Inode: file.Attr.Inode, Parent: root, Name: "second"})
+	other := w.Must(&wire.Make{Parent: root, Name: "other", Type: ashlar.TypeFile, Mode: 0o644}).(*wire.Entry)
 	want := []string{
 		"file main:/first",
 		"file main:/second",
@@ -31,7 +32,7 @@ func TestAScanFindsEveryNameOfAFileWithAnyPageSize(t *testing.T) {
 	for _, steps := range []int{1, 3, 1000} {
 		var got []string
 		for cursor, more := []byte(nil), true; more; more = cursor != nil {
-			files, next, _, err := filescan.Scan(&w.mem, cursor, steps, func(i *namespace.Inode) bool { return i.Attr.Inode != other.Attr.Inode })
+			files, next, _, err := filescan.Scan(&w.Mem, cursor, steps, func(i *namespace.Inode) bool { return i.Attr.Inode != other.Attr.Inode })
 			if cursor = next; err != nil {
 				t.Fatal(err)
 			}

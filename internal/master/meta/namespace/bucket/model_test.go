@@ -1,4 +1,4 @@
-package meta_test
+package bucket_test
 
 import (
 	"maps"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/namespacetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -35,7 +36,7 @@ type s3Model struct {
 }
 
 // now returns the time of the next operation.
-func (m *s3Model) now() int64 { return m.env.Now + 1000 }
+func (m *s3Model) now() int64 { return m.Env.Now + 1000 }
 
 func (m *s3Model) current(name string) *s3Version {
 	if all := m.versions[name]; len(all) > 0 && !all[0].Marker {
@@ -61,14 +62,14 @@ func (m *s3Model) remove(name string, id wire.VersionID) {
 func (m *s3Model) add(v *s3Version) {
 	enabled := m.settings.Versioning == wire.VersioningEnabled
 	if enabled == (v.Version == wire.NullVersion) || enabled && m.find(v.Key, v.Version) != nil {
-		m.fatalf("the new version has the ID %d", v.Version)
+		m.Fatalf("the new version has the ID %d", v.Version)
 	}
 	m.remove(v.Key, v.Version)
 	m.versions[v.Key] = slices.Insert(m.versions[v.Key], 0, v)
 }
 
 func (m *s3Model) retained(v *s3Version) bool {
-	return v.lock.Mode != wire.NoRetention && (m.now() < v.lock.Until || m.env.Uptime < v.deadline)
+	return v.lock.Mode != wire.NoRetention && (m.now() < v.lock.Until || m.Env.Uptime < v.deadline)
 }
 
 func (m *s3Model) randomVersion(name string) wire.VersionID {
@@ -81,24 +82,24 @@ func (m *s3Model) randomVersion(name string) wire.VersionID {
 // randomCondition returns a condition on a version, and its outcome.
 func (m *s3Model) randomCondition(v *s3Version) (wire.Condition, ashlar.Kind) {
 	exists := v != nil && !v.Marker
-	switch n := m.rng.IntN(16); {
+	switch n := m.Rand.IntN(16); {
 	case n > 3:
-		return wire.Condition{}, done
+		return wire.Condition{}, namespacetest.NoError
 	case n == 0 && exists:
 		return wire.Condition{Absent: true}, ashlar.Conflict
 	case n == 0:
-		return wire.Condition{Absent: true}, done
+		return wire.Condition{Absent: true}, namespacetest.NoError
 	case !exists:
 		return wire.Condition{ETag: "*"}, ashlar.NotExist
 	case n == 1:
 		return wire.Condition{ETag: "other"}, ashlar.Conflict
 	}
-	return wire.Condition{ETag: pick(m.bucketWorld, "*", v.ETag)}, done
+	return wire.Condition{ETag: pick(m.bucketWorld, "*", v.ETag)}, namespacetest.NoError
 }
 
 func (w *bucketWorld) randomLock() (l wire.ObjectLock) {
 	if l.Mode = pick(w, wire.NoRetention, wire.Governance, wire.Compliance); l.Mode != wire.NoRetention {
-		l.Until = w.env.Now + int64(pick(w, time.Hour, 3*time.Hour))
+		l.Until = w.Env.Now + int64(pick(w, time.Hour, 3*time.Hour))
 	}
 	l.LegalHold = pick(w, wire.LegalHoldUnset, wire.LegalHoldUnset, wire.LegalHoldOn)
 	return l
@@ -111,24 +112,24 @@ func (m *s3Model) publish(put *wire.PutObject) bool {
 	if m.settings.ObjectLock && m.one(2) {
 		put.Lock = m.randomLock()
 	}
-	r := m.expect(want, put)
-	if want != done {
+	r := m.Expect(want, put)
+	if want != namespacetest.NoError {
 		return false
 	}
 	v := &s3Version{row: row{Key: put.Key, Version: r.(*wire.BucketObject).Version, ETag: put.Info.ETag, Size: put.Size}, lock: put.Lock}
 	if v.lock.Mode == wire.NoRetention && m.settings.DefaultDays > 0 {
-		v.lock.Mode, v.lock.Until = m.settings.DefaultMode, m.env.Now+int64(24*time.Hour)
+		v.lock.Mode, v.lock.Until = m.settings.DefaultMode, m.Env.Now+int64(24*time.Hour)
 	}
-	v.deadline = m.env.Uptime + v.lock.Until - m.env.Now
+	v.deadline = m.Env.Uptime + v.lock.Until - m.Env.Now
 	m.add(v)
 	return true
 }
 
 func (m *s3Model) deleteCurrent(name string) {
 	c, want := m.randomCondition(m.current(name))
-	r := m.expect(want, &wire.DeleteObject{BucketRef: m.ref, Key: name, If: c})
+	r := m.Expect(want, &wire.DeleteObject{BucketRef: m.Ref, Key: name, If: c})
 	switch {
-	case want != done:
+	case want != namespacetest.NoError:
 	case m.settings.Versioning == wire.VersioningOff:
 		delete(m.versions, name)
 	default:
@@ -137,24 +138,24 @@ func (m *s3Model) deleteCurrent(name string) {
 }
 
 func (m *s3Model) deleteVersion(name string) {
-	d := &wire.DeleteObject{BucketRef: m.ref, Key: name, Version: m.randomVersion(name), Bypass: m.one(2), Noncurrent: m.one(8), OnlyVersion: m.one(8)}
+	d := &wire.DeleteObject{BucketRef: m.Ref, Key: name, Version: m.randomVersion(name), Bypass: m.one(2), Noncurrent: m.one(8), OnlyVersion: m.one(8)}
 	v, all := m.find(name, d.Version), m.versions[name]
 	var want ashlar.Kind
 	switch d.If, want = m.randomCondition(v); {
-	case want != done || v == nil:
+	case want != namespacetest.NoError || v == nil:
 	case d.Noncurrent && v == all[0], d.OnlyVersion && len(all) > 1:
 		want = ashlar.Conflict
 	case v.lock.LegalHold == wire.LegalHoldOn, m.retained(v) && (!d.Bypass || v.lock.Mode == wire.Compliance):
 		want = ashlar.NotOwner
 	}
-	if m.expect(want, d); want == done {
+	if m.Expect(want, d); want == namespacetest.NoError {
 		m.remove(name, d.Version)
 	}
 }
 
 func (m *s3Model) set(name string) {
-	s := &wire.SetObject{BucketRef: m.ref, Key: name, Version: pick(m.bucketWorld, wire.LatestVersion, m.randomVersion(name)), Bypass: m.one(2)}
-	switch l := m.randomLock(); m.rng.IntN(3) {
+	s := &wire.SetObject{BucketRef: m.Ref, Key: name, Version: pick(m.bucketWorld, wire.LatestVersion, m.randomVersion(name)), Bypass: m.one(2)}
+	switch l := m.randomLock(); m.Rand.IntN(3) {
 	case 0:
 		s.SetTags, s.Tags = true, []wire.Pair{{Name: "tag", Value: m.randomKey()}}
 	case 1:
@@ -164,16 +165,16 @@ func (m *s3Model) set(name string) {
 	}
 	switch v := m.find(name, s.Version); {
 	case v == nil:
-		m.expect(ashlar.NotExist, s)
+		m.Expect(ashlar.NotExist, s)
 	case v.Marker:
-		m.must(s)
+		m.Must(s)
 	case s.SetTags:
-		m.must(s)
+		m.Must(s)
 		v.tags = s.Tags
 	case !m.settings.ObjectLock:
-		m.expect(ashlar.Unsupported, s)
+		m.Expect(ashlar.Unsupported, s)
 	case s.SetLegalHold:
-		m.must(s)
+		m.Must(s)
 		v.lock.LegalHold = s.Lock.LegalHold
 	default:
 		m.setRetention(v, s)
@@ -183,85 +184,53 @@ func (m *s3Model) set(name string) {
 func (m *s3Model) setRetention(v *s3Version, s *wire.SetObject) {
 	retained, extends := m.retained(v), s.Lock.Mode == v.lock.Mode && s.Lock.Until >= v.lock.Until
 	if retained && !extends && (v.lock.Mode == wire.Compliance || !s.Bypass) {
-		m.expect(ashlar.NotOwner, s)
+		m.Expect(ashlar.NotOwner, s)
 		return
 	}
-	m.must(s)
-	deadline := m.env.Uptime + s.Lock.Until - m.env.Now
+	m.Must(s)
+	deadline := m.Env.Uptime + s.Lock.Until - m.Env.Now
 	if retained && extends {
 		deadline = max(deadline, v.deadline)
 	}
 	v.lock.Mode, v.lock.Until, v.deadline = s.Lock.Mode, s.Lock.Until, deadline
 }
 
-// uploadPart uploads a part as a gateway does, and reports whether it succeeded.
-func (w *bucketWorld) uploadPart(ref wire.UploadRef, number uint32, size uint64) bool {
-	r, err := w.try(&wire.ClaimPart{UploadRef: ref, Number: number, Size: size})
-	if err != nil {
-		return false
-	}
-	part := wire.Part{Number: number, Size: size}
-	if r.(*wire.Upload).Claim != wire.ClaimGranted && size > 0 {
-		part.Inode = w.stage(size)
-	}
-	_, err = w.try(&wire.CommitPart{UploadRef: ref, Part: part})
-	return err == nil
-}
-
-func (w *bucketWorld) beginUpload(name string) (ref wire.UploadRef, ok bool) {
-	r, err := w.try(&wire.BeginUpload{BucketRef: w.ref, Key: name})
-	if err != nil {
-		return ref, false
-	}
-	return wire.UploadRef{BucketRef: w.ref, Key: name, Upload: r.(*wire.Upload).ID}, true
-}
-
-// completionOf stages a clone of an upload, and returns the PutObject that completes the upload.
-func (w *bucketWorld) completionOf(ref wire.UploadRef, size uint64) *wire.PutObject {
-	put := w.putOf(ref.Key, 0)
-	staged := w.must(&wire.StageFiles{BucketRef: w.ref, Count: 1, Size: size, Source: ref.Upload, OfUpload: true, Wide: true})
-	put.Inode, put.Size, put.Info.Upload = staged.(*wire.StagedFiles).Files[0].Inode, size, ref.Upload
-	put.Info.Parts, put.PartTable = 1, []byte("parts")
-	put.Revision = w.must(&wire.ListParts{UploadRef: ref}).(*wire.Upload).Revision
-	return put
-}
-
 func (m *s3Model) stepUpload(name string) {
 	if len(m.uploads) == 0 || m.one(5) {
-		ref, _ := m.beginUpload(name)
+		ref, _ := m.BeginUpload(name)
 		m.uploads = append(m.uploads, &s3Upload{UploadRef: ref, parts: map[uint32]uint64{}})
 		return
 	}
-	n := m.rng.IntN(len(m.uploads))
+	n := m.Rand.IntN(len(m.uploads))
 	u := m.uploads[n]
-	switch m.rng.IntN(8) {
+	switch m.Rand.IntN(8) {
 	case 0:
-		m.must(&wire.AbortUpload{UploadRef: u.UploadRef})
+		m.Must(&wire.AbortUpload{UploadRef: u.UploadRef})
 	case 1:
-		put := m.completionOf(u.UploadRef, 1+m.rng.Uint64N(40))
+		put := m.CompletionOf(u.UploadRef, 1+m.Rand.Uint64N(40))
 		put.Revision++
-		m.expect(ashlar.Busy, put)
+		m.Expect(ashlar.Busy, put)
 		if put.Revision--; !m.publish(put) {
 			return
 		}
 	default:
-		number, size := 1+m.rng.Uint32N(4), pick[uint64](m.bucketWorld, 10, 10, 10, 0, 3, 20)
-		if !m.uploadPart(u.UploadRef, number, size) {
-			m.fatalf("part %d failed", number)
+		number, size := 1+m.Rand.Uint32N(4), pick[uint64](m.bucketWorld, 10, 10, 10, 0, 3, 20)
+		if !m.UploadPart(u.UploadRef, number, size) {
+			m.Fatalf("part %d failed", number)
 		}
 		u.parts[number] = size
 		u.revision++
 		return
 	}
-	m.expect(ashlar.NotExist, &wire.ClaimPart{UploadRef: u.UploadRef, Number: 1, Size: 1})
+	m.Expect(ashlar.NotExist, &wire.ClaimPart{UploadRef: u.UploadRef, Number: 1, Size: 1})
 	m.uploads = slices.Delete(m.uploads, n, n+1)
 }
 
 func (m *s3Model) step() {
 	name := pick(m.bucketWorld, m.keys...)
-	switch n := m.rng.IntN(20); {
+	switch n := m.Rand.IntN(20); {
 	case n < 6:
-		m.publish(m.putOf(name, pick[uint64](m.bucketWorld, 0, 5)))
+		m.publish(m.PutOf(name, pick[uint64](m.bucketWorld, 0, 5)))
 	case n < 8:
 		m.deleteCurrent(name)
 	case n < 12:
@@ -274,7 +243,7 @@ func (m *s3Model) step() {
 		m.pass(2*time.Hour, pick(m.bucketWorld, 0, 2*time.Hour))
 	case !m.settings.ObjectLock && m.one(2):
 		m.settings.Versioning = pick(m.bucketWorld, wire.VersioningEnabled, wire.VersioningSuspended)
-		m.must(&wire.SetBucket{BucketRef: m.ref, SetVersioning: true, Settings: m.settings})
+		m.Must(&wire.SetBucket{BucketRef: m.Ref, SetVersioning: true, Settings: m.settings})
 	}
 }
 
@@ -283,15 +252,15 @@ func (m *s3Model) checkKey(name string) (rows []row) {
 	for n, v := range m.versions[name] {
 		want := v.row
 		want.Latest = n == 0
-		got := m.get(name, v.Version)
+		got := m.Get(name, v.Version)
 		if got == nil || rowOf(got) != want || !slices.Equal(got.Info.Tags, v.tags) || got.Lock.Mode != v.lock.Mode || got.Lock.Until != v.lock.Until ||
 			(got.Lock.LegalHold == wire.LegalHoldOn) != (v.lock.LegalHold == wire.LegalHoldOn) {
-			m.fatalf("got %+v\nwant %+v", got, v)
+			m.Fatalf("got %+v\nwant %+v", got, v)
 		}
 		rows = append(rows, want)
 	}
-	if got := m.get(name, wire.LatestVersion); (got == nil) != (rows == nil) || got != nil && rowOf(got) != rows[0] {
-		m.fatalf("the latest of %q is %+v, want the first of %+v", name, got, rows)
+	if got := m.Get(name, wire.LatestVersion); (got == nil) != (rows == nil) || got != nil && rowOf(got) != rows[0] {
+		m.Fatalf("the latest of %q is %+v, want the first of %+v", name, got, rows)
 	}
 	return rows
 }
@@ -306,19 +275,19 @@ func (m *s3Model) check() {
 	}
 	for _, u := range m.uploads {
 		uploads = append(uploads, row{Key: u.Key, Version: wire.VersionID(u.Upload)})
-		got, parts := m.must(&wire.ListParts{UploadRef: u.UploadRef, Limit: wire.PartsMax}).(*wire.Upload), map[uint32]uint64{}
+		got, parts := m.Must(&wire.ListParts{UploadRef: u.UploadRef, Limit: wire.PartsMax}).(*wire.Upload), map[uint32]uint64{}
 		for _, p := range got.Parts {
 			parts[p.Number] = p.Size
 		}
 		if !maps.Equal(parts, u.parts) || got.Revision != u.revision {
-			m.fatalf("got %+v, want %+v", got, u)
+			m.Fatalf("got %+v, want %+v", got, u)
 		}
 	}
 	slices.SortStableFunc(uploads, func(a, b row) int { return strings.Compare(a.Key, b.Key) })
 	for of, rows := range [][]row{wire.ListCurrent: current, wire.ListVersions: versions, wire.ListUploads: uploads} {
 		m.checkListings(wire.Listing(of), rows, "", "", "/", "/", "-", "a", "/a", "\x00", "//")
 	}
-	m.checkInvariants()
+	m.CheckInvariants()
 }
 
 // Without other protocols a bucket is exactly S3, whether a key is a path or not.
@@ -328,22 +297,22 @@ func TestABucketBehavesAsTheModelOfS3(t *testing.T) {
 		for n := range 100 {
 			if m.step(); n%10 == 9 {
 				m.check()
-				m.reap()
+				m.Reap()
 			}
 		}
 		w.endLocks()
 		// Delete each page before the next is read, as clients do.
-		list := &wire.ListObjects{BucketRef: w.ref, Of: wire.ListVersions, Limit: 1 + w.rng.Uint32N(3)}
+		list := &wire.ListObjects{BucketRef: w.Ref, Of: wire.ListVersions, Limit: 1 + w.Rand.Uint32N(3)}
 		for more := true; more; {
-			page := w.must(list).(*wire.ObjectPage)
+			page := w.Must(list).(*wire.ObjectPage)
 			for _, o := range page.Objects {
-				w.must(&wire.DeleteObject{BucketRef: w.ref, Key: o.Key, Version: o.Version})
+				w.Must(&wire.DeleteObject{BucketRef: w.Ref, Key: o.Key, Version: o.Version})
 				list.After, list.AfterVersion = o.Key, o.Version
 			}
 			list.From, more = page.Next, page.More
 		}
 		if left := w.listAll(wire.ListVersions); left != nil {
-			w.fatalf("the listing skipped %+v", left)
+			w.Fatalf("the listing skipped %+v", left)
 		}
 		w.purge()
 		w.checkNothingLeaks()

@@ -1,4 +1,4 @@
-package meta_test
+package namespacetest
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta/ownertest"
 )
 
@@ -40,8 +41,8 @@ func (c *census) wrong(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
-// checkInvariants walks a whole state and returns what breaks N-2 to N-8, N-10 and N-12.
-func checkInvariants(tx key.Tx) []string {
+// CheckInvariants walks a whole state and returns what breaks N-2 to N-8, N-10 and N-12.
+func CheckInvariants(tx key.Tx) []string {
 	c := &census{
 		map[ashlar.Inode]*namespace.Inode{}, map[ashlar.Inode]int{}, map[ashlar.Inode]uint32{}, map[ashlar.Inode]uint64{},
 		map[string]ashlar.Inode{}, map[ashlar.Inode]int{}, map[ashlar.Inode]bool{},
@@ -84,21 +85,21 @@ func (c *census) checkLayers() {
 	}
 	for id, l := range c.layers {
 		if l.Parent != 0 && (c.layers[l.Parent] == nil || !slices.Contains(c.layers[l.Parent].Children, id)) {
-			c.wrong("N-7: layer %d lies over %d, which does not say so", short(id), short(l.Parent))
+			c.wrong("N-7: layer %d lies over %d, which does not say so", Short(id), Short(l.Parent))
 		}
 		for _, child := range l.Children {
 			if c.layers[child] == nil || c.layers[child].Parent != id {
-				c.wrong("N-7: layer %d lies under %d, which does not say so", short(id), short(child))
+				c.wrong("N-7: layer %d lies under %d, which does not say so", Short(id), Short(child))
 			}
 		}
 		if (len(l.Children) == 0) != (heads[id] == 1) {
-			c.wrong("N-7: layer %d has %d over it and is the head of %d files", short(id), len(l.Children), heads[id])
+			c.wrong("N-7: layer %d has %d over it and is the head of %d files", Short(id), len(l.Children), heads[id])
 		}
 		if i := c.inodes[l.Inode]; (l.Inode != 0) != (len(l.Children) == 0) || l.Inode != 0 && (i == nil || i.Object.Layer != id) {
-			c.wrong("N-7: layer %d says it is the head of %d", short(id), short(l.Inode))
+			c.wrong("N-7: layer %d says it is the head of %d", Short(id), Short(l.Inode))
 		}
 		if (len(l.Children) == 1) != c.merging[id] {
-			c.wrong("N-7: layer %d has %d over it, to be merged: %v", short(id), len(l.Children), c.merging[id])
+			c.wrong("N-7: layer %d has %d over it, to be merged: %v", Short(id), len(l.Children), c.merging[id])
 		}
 	}
 }
@@ -176,24 +177,24 @@ func (c *census) checkInode(ino ashlar.Inode, i *namespace.Inode) {
 	switch {
 	case namespace.IsHolder(i) || c.trashed[ino]:
 	case i.Attr.Nlink == 0 && !c.orphans[ino] && c.buckets.entries[ino]+c.buckets.uploadFiles[ino] == 0:
-		c.wrong("N-3: inode %d has no names and is no orphan", short(ino))
+		c.wrong("N-3: inode %d has no names and is no orphan", Short(ino))
 	case i.Attr.Nlink == 0 && c.names[ino] != 0:
-		c.wrong("N-3: orphan %d has names", short(ino))
+		c.wrong("N-3: orphan %d has names", Short(ino))
 	case i.Attr.Nlink == 0 || root:
 	case i.Attr.Type == ashlar.TypeDir && (c.names[ino] != 1 || i.Attr.Nlink != 2+c.subdirs[ino]):
-		c.wrong("N-3: directory %d: nlink %d, %d names, %d subdirectories", short(ino), i.Attr.Nlink, c.names[ino], c.subdirs[ino])
+		c.wrong("N-3: directory %d: nlink %d, %d names, %d subdirectories", Short(ino), i.Attr.Nlink, c.names[ino], c.subdirs[ino])
 	case i.Attr.Type != ashlar.TypeDir && (int(i.Attr.Nlink) != c.names[ino] || c.links[ino] != c.names[ino]-1):
-		c.wrong("N-3: inode %d: nlink %d, %d names, %d link keys", short(ino), i.Attr.Nlink, c.names[ino], c.links[ino])
+		c.wrong("N-3: inode %d: nlink %d, %d names, %d link keys", Short(ino), i.Attr.Nlink, c.names[ino], c.links[ino])
 	}
 	if i.Attr.Nlink > 0 && !root && c.places[fmt.Sprint(uint64(i.Parent), "/", i.Cookie)] != ino {
-		c.wrong("N-3: the home of %d is not its", short(ino))
+		c.wrong("N-3: the home of %d is not its", Short(ino))
 	}
 	if i.Entries != c.entries[ino] {
-		c.wrong("directory %d counts %d entries, has %d", short(ino), i.Entries, c.entries[ino])
+		c.wrong("directory %d counts %d entries, has %d", Short(ino), i.Entries, c.entries[ino])
 	}
 	for steps, d := 0, i; i.Attr.Nlink > 0 && d.Parent != d.Attr.Inode; steps++ {
 		if d = c.inodes[d.Parent]; d == nil || d.Attr.Type != ashlar.TypeDir || steps > 1000 {
-			c.wrong("N-4: %d does not lead to the root", short(ino))
+			c.wrong("N-4: %d does not lead to the root", Short(ino))
 			return
 		}
 	}
@@ -210,7 +211,7 @@ func (c *census) checkProjects() {
 		for p := i.Attr.Project; p != 0; steps++ {
 			q := c.projects[p]
 			if q == nil || steps > 100 {
-				c.wrong("N-5: inode %d is of project %d, which is not there, or within itself", short(ino), p)
+				c.wrong("N-5: inode %d is of project %d, which is not there, or within itself", Short(ino), p)
 				break
 			}
 			u := counted[p]
@@ -236,7 +237,31 @@ func (c *census) checkProjects() {
 			p = q.Parent
 		}
 		if p != d.Attr.Project {
-			c.wrong("N-6: %d in %d is of project %d, not %d", short(l.ino), short(l.dir), p, d.Attr.Project)
+			c.wrong("N-6: %d in %d is of project %d, not %d", Short(l.ino), Short(l.dir), p, d.Attr.Project)
+		}
+	}
+}
+
+// checkTrash checks N-10, and the totals of each trash.
+func (c *census) checkTrash(tx key.Tx) {
+	bytes := map[ashlar.VolumeID]uint64{}
+	for ino, i := range c.inodes {
+		if c.trashed[ino] = namespace.IsTrashed(tx, ino); !c.trashed[ino] {
+			continue
+		}
+		if i.Attr.Nlink != 0 || i.Attr.Project != 0 || c.orphans[ino] || c.names[ino] != 0 {
+			c.wrong("N-10: trashed inode %d has a name or a project, or is an orphan", Short(ino))
+		}
+		if i.Attr.Type == ashlar.TypeFile {
+			bytes[i.Volume] += i.Attr.Size
+		}
+	}
+	all, err := trash.All(tx)
+	for _, t := range all {
+		var entries uint64
+		tx.Scan(key.TrashEntry(t.ID, t.First), key.TrashEntry(t.ID, t.Last+1), func(_, _ []byte) bool { entries++; return true })
+		if err != nil || entries != t.Entries || bytes[t.ID] != t.Bytes {
+			c.wrong("N-10: trash %+v has %d entries and %d bytes: %v", t.Trash, entries, bytes[t.ID], err)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package meta_test
+package namespacetest
 
 import (
 	"github.com/ashlarfs/ashlar"
@@ -13,7 +13,7 @@ import (
 type bucketCensus struct {
 	records     map[ashlar.Inode]*bucket.Bucket // by root
 	indexed     map[bucketIndex]uint64
-	holds       map[ashlar.Inode]holdRecord
+	holds       map[ashlar.Inode]protectionRecord
 	entries     map[ashlar.Inode]uint32 // references from the indexes of versions and unmapped keys
 	uploadFiles map[ashlar.Inode]uint32 // references from uploads and parts
 	uploads     map[ashlar.Inode]bool   // unfinished or ended
@@ -26,7 +26,7 @@ type bucketIndex struct {
 	kind key.Kind
 }
 
-type holdRecord struct {
+type protectionRecord struct {
 	entries uint32
 	root    bool
 	lock    wire.ObjectLock
@@ -34,7 +34,7 @@ type holdRecord struct {
 
 func newBucketCensus() *bucketCensus {
 	return &bucketCensus{
-		map[ashlar.Inode]*bucket.Bucket{}, map[bucketIndex]uint64{}, map[ashlar.Inode]holdRecord{}, map[ashlar.Inode]uint32{},
+		map[ashlar.Inode]*bucket.Bucket{}, map[bucketIndex]uint64{}, map[ashlar.Inode]protectionRecord{}, map[ashlar.Inode]uint32{},
 		map[ashlar.Inode]uint32{}, map[ashlar.Inode]bool{}, map[ashlar.Inode]bool{}, map[ashlar.Inode]uint32{},
 	}
 }
@@ -78,7 +78,7 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 	}
 	switch key.VersionSince(d, 1, 2); kind {
 	case key.KindProtection:
-		var h holdRecord
+		var h protectionRecord
 		wire.U32(d, &h.entries)
 		wire.Bool(d, &h.root)
 		wire.Bool(d, &flag)
@@ -121,53 +121,53 @@ func (c *census) checkBuckets() {
 	for root, r := range b.records {
 		for kind, want := range map[key.Kind]uint64{key.KindUnmapped: r.Unmapped, key.KindVersion: r.Versions, key.KindVersionID: r.Versions, key.KindUpload: r.Uploads} {
 			if got := b.indexed[bucketIndex{root, kind}]; got != want {
-				c.wrong("bucket %d counts %d entries of kind %x, has %d", short(root), want, kind, got)
+				c.wrong("bucket %d counts %d entries of kind %x, has %d", Short(root), want, kind, got)
 			}
 		}
 		if i := c.inodes[root]; i == nil || i.Attr.Nlink == 0 {
-			c.wrong("bucket %d has no directory", short(root))
+			c.wrong("bucket %d has no directory", Short(root))
 		}
 	}
 	for index := range b.indexed {
 		if b.records[index.root] == nil {
-			c.wrong("%d has an index and is no bucket", short(index.root))
+			c.wrong("%d has an index and is no bucket", Short(index.root))
 		}
 	}
 	for _, references := range []map[ashlar.Inode]uint32{b.entries, b.uploadFiles, b.xattrs} {
 		for ino := range references {
 			if ino != 0 && c.inodes[ino] == nil {
-				c.wrong("N-8: a record refers to the missing inode %d", short(ino))
+				c.wrong("N-8: a record refers to the missing inode %d", Short(ino))
 			}
 		}
 	}
 	for ino := range b.holds {
 		if c.inodes[ino] == nil {
-			c.wrong("N-8: the missing inode %d has a hold", short(ino))
+			c.wrong("N-8: the missing inode %d has a hold", Short(ino))
 		}
 	}
 	for id := range b.withParts {
 		if !b.uploads[id] {
-			c.wrong("N-8: the missing upload %d has parts", short(id))
+			c.wrong("N-8: the missing upload %d has parts", Short(id))
 		}
 	}
 	for ino, i := range c.inodes {
-		c.checkHold(ino, i)
+		c.checkProtection(ino, i)
 	}
 }
 
-func (c *census) checkHold(ino ashlar.Inode, i *namespace.Inode) {
+func (c *census) checkProtection(ino ashlar.Inode, i *namespace.Inode) {
 	b := c.buckets
 	h, held := b.holds[ino]
 	switch {
 	case held != (i.Attr.Flags&ashlar.Held != 0), h.entries != b.entries[ino], h.root != (b.records[ino] != nil):
-		c.wrong("N-8: inode %d has the flags %b, the hold %+v and %d index entries", short(ino), i.Attr.Flags, h, b.entries[ino])
+		c.wrong("N-8: inode %d has the flags %b, the hold %+v and %d index entries", Short(ino), i.Attr.Flags, h, b.entries[ino])
 	case (h.lock.Mode != wire.NoRetention || h.lock.LegalHold == wire.LegalHoldOn || b.uploadFiles[ino] > 0) && !i.Attr.IsWriteOnce():
-		c.wrong("inode %d is locked or in an upload, and can be written", short(ino))
+		c.wrong("inode %d is locked or in an upload, and can be written", Short(ino))
 	case c.orphans[ino] && i.Attr.Nlink+b.entries[ino]+b.uploadFiles[ino] > 0:
-		c.wrong("N-8: the orphan %d is in use", short(ino))
+		c.wrong("N-8: the orphan %d is in use", Short(ino))
 	case b.uploadFiles[ino] > 0 && i.Attr.Nlink+b.entries[ino]+b.uploadFiles[ino] > 1:
-		c.wrong("N-8: the file %d of an upload has another use", short(ino))
+		c.wrong("N-8: the file %d of an upload has another use", Short(ino))
 	case i.Xattrs != b.xattrs[ino]:
-		c.wrong("inode %d counts %d extended attributes, has %d", short(ino), i.Xattrs, b.xattrs[ino])
+		c.wrong("inode %d counts %d extended attributes, has %d", Short(ino), i.Xattrs, b.xattrs[ino])
 	}
 }
