@@ -46,7 +46,7 @@ type savepoint struct {
 	accounts []account
 	owners   *ownerAccounts
 	marks    int
-	quotas   int // length of op.quotaChanges
+	quotas   int // length of Op.quotaChanges
 }
 
 func (s *savepoint) take(o *Op) {
@@ -140,7 +140,7 @@ func (o *Op) charge(project uint32, inodes, bytes int64) error {
 // over tells whether an operation leads, or goes further, beyond a limit.
 func over(n, was, limit uint64) bool { return limit != 0 && n > limit && n > was }
 
-// UseVolumeOf says which volume an operation is in. Every operation is in one.
+// UseVolumeOf selects the volume whose accounts the operation changes. An operation changes only one.
 func (o *Op) UseVolumeOf(i *Inode) {
 	if o.volume != 0 && o.volume != i.Volume { // only a journal could be
 		o.Damage = ashlar.E(o.Name, ashlar.IO, "", errors.New("one request cannot change several volumes"))
@@ -154,7 +154,7 @@ func (o *Op) limited(project uint32) (yes bool) {
 	return yes || o.owners().limitsInodes()
 }
 
-// BytesOf is what an inode counts towards limits of bytes.
+// BytesOf returns the bytes that an inode counts towards quotas.
 func BytesOf(i *Inode) int64 {
 	if i.Attr.Type == ashlar.TypeFile && !IsTemporaryClone(i) {
 		return int64(i.Attr.Size)

@@ -48,9 +48,10 @@ func (o *Op) cloneTogether(m *wire.CloneTogether) (wire.Message, error) {
 	if len(need.List) > 0 {
 		return nil, need
 	}
+	evaluator := Evaluator{Buckets: o.Buckets}
 	for n := range m.List {
-		// An op counts usage in one volume only, and each pool has its own volume for images.
-		_, note, _, err := o.evaluator.Evaluate(o.Tx, o.Env, &Call{Session: o.Session, Cred: o.Cred, By: o.By, Body: &m.List[n]})
+		// An Op counts usage in one volume only, and each pool has its own volume for images.
+		_, note, _, err := evaluator.Evaluate(o.Tx, o.Env, &Call{Session: o.Session, Cred: o.Cred, By: o.By, Body: &m.List[n]})
 		if err != nil {
 			return nil, ashlar.E(o.Name, ashlar.IO, "", errors.New(err.Error())) // this kind takes the whole operation back
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// RollbackInProgress is the reason in the error of a request that must wait for a rollback.
 const RollbackInProgress = "the volume is being rolled back to a snapshot"
 
 // rollbackPhase is a step of a rollback. A rollback without buckets has only RestoringKeys.
@@ -127,7 +128,7 @@ func (ss SnapshotStore) keepInTrash(live *Inode) (bool, error) {
 	ss.op.Count(&kept, 1)
 	e.Inode = kept.Attr.Inode
 	key.Store(ss.op.Tx, key.TrashEntry(live.Volume, e.ID), e)
-	key.Store(ss.op.Tx, key.Trashed(e.Inode), &trashMark{Entry: e.ID})
+	key.Store(ss.op.Tx, key.Trashed(e.Inode), &TrashMark{Entry: e.ID})
 	ss.op.Trash().trashOrDestroy(&kept)
 	return true, ss.op.setLayerOwner(kept.Object.Layer, e.Inode)
 }

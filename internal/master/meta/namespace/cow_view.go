@@ -336,6 +336,7 @@ func (ss SnapshotStore) LoadAt(k []byte, snapshot uint64, r key.Record) bool {
 	return err == nil && s.Present
 }
 
+// ProtectionAt returns the protection record of an inode as of a snapshot, or the zero value.
 func (ss SnapshotStore) ProtectionAt(ino ashlar.Inode, snapshot uint64) (h Protection) {
 	ss.LoadAt(key.Protection(ino), snapshot, &h)
 	return h

@@ -78,7 +78,7 @@ func (o *Op) Directory(ino ashlar.Inode) (*Inode, error) {
 	return d, o.CheckAccess(d, MayExec)
 }
 
-// Put writes an inode back.
+// Put writes an inode. The reply then shows its new attributes.
 func (o *Op) Put(i *Inode) {
 	i.derive()
 	o.changed = append(o.changed, i)
@@ -170,7 +170,7 @@ func (o *Op) plausible(t int64) int64 {
 	return t
 }
 
-// Touch notes a change of content.
+// Touch records a change of the content: it sets ctime and mtime, and raises the version.
 func (o *Op) Touch(i *Inode) {
 	i.Attr.Ctime = o.plausible(i.Attr.Ctime)
 	o.Stamp(i)
@@ -178,8 +178,7 @@ func (o *Op) Touch(i *Inode) {
 	i.Attr.Version++
 }
 
-// Stamp notes a change. Its time does not go back: the one before may have been
-// made by a client whose clock is ahead.
+// Stamp sets the ctime. It never goes back, because a client whose clock is ahead may have set the previous one.
 func (o *Op) Stamp(i *Inode) {
 	if i.Attr.Ctime > o.Env.Now {
 		i.Attr.Ctime++ // so that everybody can tell which is later
@@ -207,7 +206,7 @@ func modeAllows(c *ashlar.Cred, a *ashlar.Attr, mask uint16) bool {
 	return bits&mask == mask
 }
 
-// CheckAccess checks the caller's permission unless the caller has done so.
+// CheckAccess checks the caller's permission, unless the client has checked it.
 func (o *Op) CheckAccess(i *Inode, mask uint16) error {
 	if o.Cred.Checked {
 		return nil
@@ -242,7 +241,7 @@ func (o *Op) check(i *Inode, mask uint16) error {
 // IsRoot reports whether the caller overrides file permissions.
 func (o *Op) IsRoot() bool { return o.Cred.UID == 0 && !o.Unprivileged }
 
-// Owns tells whether the caller is trusted as the owner of an inode.
+// Owns reports whether the caller has the rights of an inode's owner.
 func (o *Op) Owns(i *Inode) bool {
 	return o.Cred.Checked || o.IsRoot() || o.Cred.UID == i.Attr.UID
 }
@@ -323,6 +322,7 @@ func (o *Op) InodeIfAny(ino ashlar.Inode) *Inode {
 	return i
 }
 
+// IsVolumeRoot reports whether a directory is the root of its volume.
 func IsVolumeRoot(dir *Inode) bool { return dir.Parent == dir.Attr.Inode }
 
 // decodeInode decodes the record of an inode. It returns nil for an absent one.

@@ -70,8 +70,7 @@ func pendingNeed(i *Inode, r *layerChange) *NeedLayerChange {
 	return newTruncation(i, r.Size, r.Gen, true)
 }
 
-// Resize makes a file size bytes long, or fails with a NeedLayerChange. It changes
-// the record only; the caller writes it.
+// Resize changes the size of a file, or fails with a NeedLayerChange. The caller writes the inode.
 func (o *Op) Resize(i *Inode, size uint64) error {
 	if err := o.hooks().CheckVersionKept(o, i); err != nil {
 		return err

@@ -170,8 +170,7 @@ func (o *Op) Release(i *Inode) {
 	}
 }
 
-// Destroy removes an inode without names and all that hangs on it; its data
-// goes to the delete queue.
+// Destroy deletes an inode without a name, with its attributes and records. It queues the deletion of its data.
 func (o *Op) Destroy(i *Inode) {
 	ino := i.Attr.Inode
 	o.DeleteKey(key.Inode(ino))

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -87,36 +86,6 @@ type Call struct {
 	Client ashlar.Incarnation
 	// Given is the number of the inode to be made, 0 for the next one.
 	Given ashlar.Inode
-}
-
-// Evaluate evaluates a call. handled is false, and nothing was done, for a
-// body that is not namespace's. note is empty when nothing was changed.
-func (e *Evaluator) Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
-	o := &Op{Tx: tx, Env: env, Session: call.Session, Cred: call.Cred, By: call.By, ForClient: true, evaluator: e, Buckets: e.Buckets}
-	o.trashWork.now = env.Now
-	o.Client = call.Client
-	if reply, handled, err = o.dispatch(call.Body); !handled {
-		reply, handled, err = e.dispatch(o, call.Body)
-	}
-	if !handled || err != nil {
-		return nil, "", handled, err
-	}
-	marks := o.marks
-	if err := o.Finish(); err != nil {
-		return nil, "", true, err
-	}
-	if err := o.quota().logQuotaChanges(); err != nil {
-		return nil, "", true, err
-	}
-	if m, ok := call.Body.(*wire.Rename); ok && m.Flags&wire.RenameAcrossQuotas != 0 {
-		if err := recountMoved(tx, marks); err != nil {
-			return nil, "", true, err
-		}
-	}
-	if entry, ok := reply.(*wire.Entry); ok {
-		o.addChanged(entry)
-	}
-	return reply, string(o.line.buf), true, nil
 }
 
 func (o *Op) dispatch(body wire.Message) (wire.Message, bool, error) {

@@ -11,7 +11,7 @@ import (
 )
 
 // Op is one evaluation. Its exported fields and methods are all that the packages above this one can use: see the
-// package comment. Background work creates an op with a composite literal, and ends it with [Op.Finish].
+// package comment. Background work creates an Op with a composite literal, and ends it with [Op.Finish].
 type Op struct {
 	Tx   key.Tx
 	Env  *Env
@@ -36,13 +36,12 @@ type Op struct {
 	// BucketRoot is the directory of the bucket on which an S3 request operates.
 	BucketRoot ashlar.Inode
 
-	evaluator *Evaluator // nil in background work and on a client
-	cache     Cache      // replaces the inodes and names in tx; nil on the leader
-	memory    *memory    // reusable records; nil on the leader
-	line      LogLine
-	changed   []*Inode     // written so far, in order
-	given     ashlar.Inode // the number of the next new inode, or 0 for the next unused one
-	reserved  Reserved     // the range of the client key's inode numbers that was read last
+	cache    Cache   // replaces the inodes and names in Tx; nil on the leader
+	memory   *memory // reusable records; nil on the leader
+	line     LogLine
+	changed  []*Inode     // written so far, in order
+	given    ashlar.Inode // the number of the next new inode, or 0 for the next unused one
+	reserved Reserved     // the range of the client key's inode numbers that was read last
 	// predicted is set for a journal. Its client has computed the results too, and relies on them.
 	predicted bool
 
@@ -72,7 +71,7 @@ func (o *Op) Reject(kind ashlar.Kind, reason string) error {
 // BatchBytes bounds the values that one batch of background work copies, well below the size of a log entry.
 const BatchBytes = 128 << 10
 
-// ScanKeys returns up to limit keys of an index of saved values.
+// ScanKeys returns the first keys of a range, up to limit.
 func ScanKeys(tx key.Tx, lo, hi []byte, limit int) (keys [][]byte) {
 	tx.Scan(lo, hi, func(k, _ []byte) bool {
 		keys = append(keys, slices.Clone(k))

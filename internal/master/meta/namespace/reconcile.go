@@ -25,6 +25,7 @@ func (offline) IsOpen(ashlar.Inode) bool                          { return false
 func (offline) OpenElsewhere(ashlar.Inode, ashlar.SessionID) bool { return false }
 func (offline) Choose(uint32, int, uint64) ([]ashlar.PGID, error) { return nil, ashlar.NotReady }
 
+// OfflineOp returns an evaluation for a restore of the metadata. No file is open, and no quota refuses it.
 func OfflineOp(tx key.Tx, now int64) *Op {
 	env := &Env{Now: now, Opens: offline{}, Placer: offline{}}
 	return &Op{Tx: tx, Env: env, Cred: &ashlar.Cred{}, Name: "reconcile metadata", IgnoreQuotas: true}

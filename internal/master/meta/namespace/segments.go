@@ -125,6 +125,7 @@ func (o *Op) enlarge(i *Inode, size uint64) error {
 	return nil
 }
 
+// IsImageVolume reports whether a volume stores the images of a pool.
 func IsImageVolume(v *Volume) bool {
 	_, ok := ashlar.ImagePool(v.Name)
 	return ok

@@ -37,6 +37,7 @@ type summaryWork struct {
 	summarized bool
 }
 
+// IsSummarized reports whether every file with one name in a directory gets a summary.
 func (si SummaryIndex) IsSummarized(dir ashlar.Inode) bool {
 	if w := &si.op.summaryWork; w.dir != dir {
 		w.dir = dir
@@ -63,6 +64,7 @@ func (si SummaryIndex) EndSummarized(dir ashlar.Inode) {
 	}
 }
 
+// MayHaveSummary reports false for a file that certainly has no summary.
 func (si SummaryIndex) MayHaveSummary(i *Inode) bool {
 	return si.op.cache == nil && HasOneName(i) && (i.Xattrs > 0 || si.IsSummarized(i.Parent))
 }

@@ -54,7 +54,8 @@ func (tb TrashStore) storeTrash() {
 	}
 }
 
-func (tb TrashStore) Mark(ino ashlar.Inode) (m trashMark, ok bool) {
+// Mark returns the record of an inode whose last name is in the trash.
+func (tb TrashStore) Mark(ino ashlar.Inode) (m TrashMark, ok bool) {
 	ok = tb.op.Load(key.Trashed(ino), &m)
 	return m, ok
 }
@@ -68,6 +69,7 @@ func (tb TrashStore) Entry(v ashlar.VolumeID, id uint64) *TrashEntry {
 	return e
 }
 
+// Clock is TrashClock. A damaged record fails the operation in Finish.
 func (tb TrashStore) Clock() int64 {
 	var clock key.Number
 	tb.op.Load(key.TrashClock(), &clock)
@@ -159,7 +161,7 @@ func (tb TrashStore) addDeletion(i *Inode, e *TrashEntry, lastName bool) {
 	e.Inode, e.UID, e.Time = i.Attr.Inode, tb.op.Cred.UID, tb.op.trashWork.now
 	tb.addEntry(i.Volume, e)
 	if lastName {
-		tb.op.Tx.Set(key.Trashed(e.Inode), key.EncodeSize(&trashMark{Entry: e.ID}, 16))
+		tb.op.Tx.Set(key.Trashed(e.Inode), key.EncodeSize(&TrashMark{Entry: e.ID}, 16))
 	}
 }
 
@@ -174,6 +176,7 @@ func (tb TrashStore) addEntry(v ashlar.VolumeID, e *TrashEntry) {
 	tb.op.Tx.Set(key.TrashEntry(v, e.ID), key.EncodeSize(e, 96+len(e.Name)))
 }
 
+// DropEntry deletes the record of an entry, and leaves its inode unchanged.
 func (tb TrashStore) DropEntry(v ashlar.VolumeID, id uint64) {
 	t := tb.Record(v)
 	if t.Entries--; id == t.First {
@@ -186,7 +189,7 @@ func (tb TrashStore) DropEntry(v ashlar.VolumeID, id uint64) {
 func (tb TrashStore) RenewEntry(v ashlar.VolumeID, e *TrashEntry) {
 	tb.DropEntry(v, e.ID)
 	tb.addEntry(v, e)
-	key.Store(tb.op.Tx, key.Trashed(e.Inode), &trashMark{Entry: e.ID})
+	key.Store(tb.op.Tx, key.Trashed(e.Inode), &TrashMark{Entry: e.ID})
 }
 
 // trashOrDestroy disposes of an inode that has no name and is not open.
@@ -230,7 +233,7 @@ func (tb TrashStore) closeOrphan(i *Inode) {
 
 // unmarkTrashed takes an inode out of the trash, and leaves its entry. It reports whether the inode
 // was trashed, and therefore counts in no usage. The caller writes or destroys the inode.
-func (tb TrashStore) unmarkTrashed(i *Inode, m trashMark) bool {
+func (tb TrashStore) unmarkTrashed(i *Inode, m TrashMark) bool {
 	tb.op.Tx.Delete(key.Trashed(i.Attr.Inode))
 	if m.Closed {
 		tb.Record(i.Volume).Bytes -= uint64(BytesOf(i))

@@ -37,6 +37,7 @@ func (t *TrashTime) Code(c *wire.Codec) {
 	wire.I64(c, &t.Time)
 }
 
+// Before reports whether t is the earlier deletion.
 func (t TrashTime) Before(other TrashTime) bool {
 	return t.Clock < other.Clock || t.Clock == other.Clock && t.Time < other.Time
 }
@@ -89,8 +90,8 @@ func (e *TrashEntry) Fields(c *wire.Codec) {
 	}
 }
 
-// trashMark is the record of an inode whose last name is in the trash.
-type trashMark struct {
+// TrashMark is the record of an inode whose last name is in the trash.
+type TrashMark struct {
 	Entry uint64
 	// Closed says that the inode is trashed. Until its last close it is an ordinary orphan.
 	Closed bool
@@ -98,7 +99,7 @@ type trashMark struct {
 	Writable bool
 }
 
-func (m *trashMark) Fields(c *wire.Codec) {
+func (m *TrashMark) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	wire.U64(c, &m.Entry)
 	wire.Bool(c, &m.Closed)

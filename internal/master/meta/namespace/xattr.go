@@ -61,6 +61,7 @@ func (o *Op) checkXattr(i *Inode, name string, write bool) error {
 	return o.CheckAccess(i, MayRead)
 }
 
+// FindXattr reads an extended attribute, without a check of permissions.
 func (o *Op) FindXattr(i *Inode, name string) (x Xattr, ok bool, err error) {
 	if i.Xattrs == 0 { // most files; the kernel asks about each of them
 		return x, false, nil

@@ -16,7 +16,7 @@ import (
 //
 // A current object has a summary only if S3 has written it and it has one name. Every change of its
 // name, its content version or its S3 metadata deletes the summary. The listing then reads the inode.
-// Files in a summarized directory are the exception: see bucket_directory.go. The summary of an old
+// Files in a summarized directory are the exception: see directory.go. The summary of an old
 // version never changes.
 type summary struct {
 	// Bucket is the ID of the bucket. A later bucket in the same directory does not trust the summary.

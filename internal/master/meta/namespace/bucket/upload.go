@@ -316,7 +316,7 @@ func (b *bucketOp) completeUpload(m *wire.PutObject) error {
 	return b.endUpload(m.Key, m.Info.Upload, reapPartsMax)
 }
 
-// endUpload deletes an upload and up to limit of its parts. ReapUploads deletes the rest.
+// endUpload deletes an upload and up to limit of its parts. ReapUpload deletes the rest.
 func (b *bucketOp) endUpload(name string, id ashlar.Inode, limit int) error {
 	b.ns.Tx.Delete(b.uploadKey(name, id))
 	b.Uploads--

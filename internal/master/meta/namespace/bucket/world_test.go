@@ -22,7 +22,7 @@ func forSeeds(t *testing.T, test func(w *bucketWorld, s wire.BucketSettings)) {
 			s := []wire.BucketSettings{{}, {}, namespacetest.Versioned, namespacetest.WithLock, namespacetest.WithPeriod}[seed%5]
 			w := newBucketWorld(t, seed, s)
 			w.Env.StepsMax = pick(w, 0, 1, 2, 5)
-			if seed%2 == 1 { // checkInvariants then verifies the counters of users and groups
+			if seed%2 == 1 { // CheckInvariants then verifies the counters of users and groups
 				w.Must(&wire.SetOwnerQuota{Root: w.Root, Owner: wire.QuotaOwner{Default: true}, Set: wire.QuotaBytes})
 				namespacetest.CountOwners(t, &w.Mem, 100)
 			}

@@ -27,6 +27,7 @@ type BucketWorld struct {
 	unsummarized []ashlar.Inode // as listings have reported
 }
 
+// NewBucketWorld returns a World with an empty bucket. seed determines its random choices.
 func NewBucketWorld(t *testing.T, seed uint64, s wire.BucketSettings) *BucketWorld {
 	w := &BucketWorld{World: NewWorld(t), T: t, Rand: rand.New(rand.NewPCG(seed, 0)), Ref: wire.BucketRef{Name: "b", ID: 7}}
 	w.Env.Summarize = func(dir ashlar.Inode) { w.unsummarized = append(w.unsummarized, dir) }
@@ -46,7 +47,7 @@ func (w *BucketWorld) Fatalf(format string, args ...any) {
 	w.T.Fatal(strings.NewReplacer(strings.Repeat("n", 250), "n…", "\x00", `\0`).Replace(report))
 }
 
-// Try evaluates an operation as the leader does, with the cut that it needs.
+// Try evaluates an operation as the leader does, with the layer change that it needs.
 func (w *BucketWorld) Try(body wire.Message) (wire.Message, error) {
 	reply, err := w.Do(body)
 	if need := meta.AsNeedLayerChange(err); need != nil {
@@ -55,7 +56,7 @@ func (w *BucketWorld) Try(body wire.Message) (wire.Message, error) {
 		reply, err = w.Do(body)
 		w.LayerChangesDone = false
 		w.Background(meta.Namespace.FinishLayerChange(&w.Mem, w.Env.Now, need.Layer))
-		if ashlar.KindOf(err) == ashlar.NotReady { // the cut has separated the file from a snapshot
+		if ashlar.KindOf(err) == ashlar.NotReady { // the freeze has separated the file from a snapshot
 			return w.Try(body)
 		}
 	}
@@ -211,4 +212,5 @@ func (w *BucketWorld) CompletionOf(ref wire.UploadRef, size uint64) *wire.PutObj
 	return put
 }
 
+// NoError is the kind that stands for success.
 const NoError = ashlar.Kind(0xffff) // no error

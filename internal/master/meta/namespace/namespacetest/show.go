@@ -9,8 +9,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// Short returns an inode or layer number without its partition.
 func Short[T ~uint64](id T) uint64 { return uint64(id) & (1<<52 - 1) }
 
+// TypeNames has the names of the file types in scripts.
 var TypeNames = map[string]ashlar.FileType{
 	"fifo": ashlar.TypeFIFO, "char": ashlar.TypeChar, "dir": ashlar.TypeDir, "block": ashlar.TypeBlock,
 	"file": ashlar.TypeFile, "symlink": ashlar.TypeSymlink, "socket": ashlar.TypeSocket,
@@ -48,6 +50,7 @@ func showLayout(l *ashlar.Layout) string {
 	return s
 }
 
+// Show formats a reply.
 func Show(reply wire.Message) string {
 	switch r := reply.(type) {
 	case *wire.Entry:

@@ -29,6 +29,7 @@ type SnapshotWorld struct {
 	content map[ashlar.LayerID]string
 }
 
+// NewSnapshotWorld returns the empty volume "v".
 func NewSnapshotWorld(t *testing.T) *SnapshotWorld {
 	w := &SnapshotWorld{T: t, Opens: metatest.Opens{}, content: map[ashlar.LayerID]string{}}
 	w.Tx = namespace.WithSnapshots(&w.Mem, func(err error) { t.Fatal(err) })
@@ -53,7 +54,7 @@ func (w *SnapshotWorld) Evaluate(env namespace.Env, m wire.Message) (wire.Messag
 	return reply, err
 }
 
-// Do evaluates an operation with the cuts and snapshots that it needs.
+// Do evaluates an operation with the layer changes and snapshots that it needs.
 func (w *SnapshotWorld) Do(m wire.Message) (wire.Message, error) {
 	defer w.Mem.Commit()
 	for {
@@ -87,8 +88,8 @@ func (w *SnapshotWorld) ChangeLayer(n *namespace.NeedLayerChange) {
 	text := w.content[n.Layer]
 	if w.content[n.Layer] = text[:min(uint64(len(text)), n.Size)]; n.Freeze {
 		w.content[n.Layer] = "frozen"
-		for _, head := range n.Cuts[0].Heads {
-			w.content[head] = text
+		for _, top := range n.Cuts[0].Heads {
+			w.content[top] = text
 		}
 	}
 }
@@ -130,9 +131,9 @@ func (w *SnapshotWorld) Background(limit int) (more bool) {
 			more = true
 		}
 	}
-	cuts, err := namespace.LayerChanges(w.Tx, key.VolumePartition)
+	changes, err := namespace.LayerChanges(w.Tx, key.VolumePartition)
 	w.Check(err)
-	for _, n := range cuts {
+	for _, n := range changes {
 		w.ChangeLayer(n)
 		w.Check(meta.Namespace.FinishLayerChange(w.Tx, w.Env.Now, n.Layer))
 	}
@@ -255,6 +256,7 @@ func (w *SnapshotWorld) ApplyChanges(from, to TakenSnapshot) seenTree {
 	}
 }
 
+// TakenSnapshot is a snapshot with the tree that it must show.
 type TakenSnapshot struct {
 	*wire.VolumeSnapshot
 	Tree seenTree

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// NewTrashWorld returns a volume whose trash is on.
 func NewTrashWorld(t *testing.T) *SnapshotWorld {
 	w := NewSnapshotWorld(t)
 	w.Must(&wire.SetTrash{Volume: "v", Retention: 1e12})

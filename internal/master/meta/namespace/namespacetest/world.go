@@ -22,7 +22,7 @@ type World struct {
 	Mem              metatest.Mem
 	Env              meta.Env
 	Opens            metatest.Opens
-	LayerChangesDone bool // every cut is done
+	LayerChangesDone bool // all groups have made every layer change
 	Frozen           ashlar.LayerID
 	Session          ashlar.SessionID
 	seq              uint64

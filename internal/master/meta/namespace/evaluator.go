@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -42,7 +43,7 @@ type Move struct {
 	Exchange       bool
 }
 
-// hooks returns o.buckets, or hooks that do nothing.
+// hooks returns o.Buckets, or hooks that do nothing.
 func (o *Op) hooks() BucketHooks {
 	if o.Buckets == nil {
 		return noBuckets{}
@@ -61,6 +62,36 @@ func (noBuckets) BeforeRename(*Op, Move) error                                  
 func (noBuckets) RestrictHistory(*Op, *Inode)                                   {}
 func (noBuckets) LimitSavedLock(_ *Op, value []byte) []byte                     { return value }
 func (noBuckets) UpdateSummaries(*Op, []ashlar.Inode, []*Inode) error           { return nil }
+
+// Evaluate evaluates a call. handled is false, and nothing was done, for a
+// body that neither this package nor a handler knows. note is empty when nothing was changed.
+func (e *Evaluator) Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
+	o := &Op{Tx: tx, Env: env, Session: call.Session, Cred: call.Cred, By: call.By, ForClient: true, Buckets: e.Buckets}
+	o.trashWork.now = env.Now
+	o.Client = call.Client
+	if reply, handled, err = o.dispatch(call.Body); !handled {
+		reply, handled, err = e.dispatch(o, call.Body)
+	}
+	if !handled || err != nil {
+		return nil, "", handled, err
+	}
+	marks := o.marks
+	if err := o.Finish(); err != nil {
+		return nil, "", true, err
+	}
+	if err := o.quota().logQuotaChanges(); err != nil {
+		return nil, "", true, err
+	}
+	if m, ok := call.Body.(*wire.Rename); ok && m.Flags&wire.RenameAcrossQuotas != 0 {
+		if err := recountMoved(tx, marks); err != nil {
+			return nil, "", true, err
+		}
+	}
+	if entry, ok := reply.(*wire.Entry); ok {
+		o.addChanged(entry)
+	}
+	return reply, string(o.line.buf), true, nil
+}
 
 // dispatch offers a request to each handler.
 func (e *Evaluator) dispatch(o *Op, body wire.Message) (reply wire.Message, handled bool, err error) {
