@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -61,7 +62,7 @@ func editedFlags(call console.Call, c *cobra.Command) (map[string][]string, erro
 			return nil, cmderr.Usagef("fill in or empty all of these fields: %s", strings.Join(e.together, ", "))
 		case instead != "":
 			flags[instead] = slices.Compact(append(slices.Clone(flags[instead]), value))
-		case row != nil && row.Zero != "":
+		case row != nil && row.Zero != "" && !row.Has(field.Kept): // like an omitted setting in a configuration file
 			flags[name] = []string{row.Zero}
 		case command.MayBeEmpty(call.Name, c.Flag(name)):
 			flags[name] = []string{""}

@@ -89,6 +89,8 @@ func TestAnEditFormSendsOnlyTheChangedFields(t *testing.T) {
 		{"share set", shareWas, command.SettingValues{"users": "", "comment": "", "to": ""}, "ashlar share set s --clear users --comment '' --to ALL"},
 		{"share set", shareWas, command.SettingValues{"option": "veto files=/y/"}, "ashlar share set s --clear 'case sensitive' --clear 'veto files' --option 'veto files=/y/'"},
 		{"share set", shareWas, command.SettingValues{"path": ""}, `the field path cannot be empty: enter a value, such as the current "main:/"`},
+		{"scrub set", command.SettingValues{"every": "30d"}, command.SettingValues{"every": ""}, `the field every cannot be empty: enter a value, such as the current "30d"`},
+		{"quota set", command.SettingValues{"bytes": "1GiB"}, command.SettingValues{"bytes": ""}, "ashlar quota set s --bytes none"},
 		{"key set", keyWas, command.SettingValues{"uid": "5"}, "ashlar key set s --gid 2 --uid 5"},
 		{"key set", keyWas, command.SettingValues{"uid": "", "gid": ""}, "ashlar key set s --clear uid"},
 		{"key set", keyWas, command.SettingValues{"gid": ""}, "fill in or empty all of these fields: uid, gid"},

@@ -40,7 +40,7 @@ var editors = map[string]editor{
 	},
 	"bucket proxy set":        {current: viaAdmin(proxyValues), replaces: true},
 	"bucket retention set":    {current: viaAdmin(maxRetentionValues), replaces: true},
-	"bucket set":              {current: viaAdmin(bucketValues), names: 1},
+	"bucket set":              {current: viaAdmin(bucketValues), names: 1, emptied: map[string]string{"location": "location=none"}},
 	"console user set":        {current: viaAdmin(consoleUserValues), names: 1},
 	"disk set":                {current: diskValues, names: 1},
 	"dns set":                 {current: viaAdmin(zoneValues), names: 1},
@@ -297,7 +297,11 @@ func quotaValues(l *choiceLookup) command.SettingValues {
 	all, _ := volumecmd.ReadQuotas(l.c.Context(), l.inv, []string{volume}) // without an answer the form has no values
 	for _, q := range all {
 		if string(q.Path) == l.Args[0] {
-			return schema.Quotas.Texts(&schema.Quota{Bytes: q.BytesLimit, Inodes: q.InodesLimit})
+			values := schema.Quotas.Texts(&schema.Quota{Bytes: q.BytesLimit, Inodes: q.InodesLimit})
+			for flag, text := range values { // if the user then names an owner, "none" would override that owner's default
+				values[flag] = strings.TrimSuffix(text, "none")
+			}
+			return values
 		}
 	}
 	return nil

@@ -25,7 +25,7 @@ func find(t *testing.T, name string) *cobra.Command {
 }
 
 // samples has valid texts for all settings. A setting with its own syntax may need another one.
-var samples = []string{"true", "7", "7MiB", "7m", "192.0.2.7", "192.0.2.7:3260", "governance:7d", "veto files=/7/", "0700"}
+var samples = []string{"true", "3", "7MiB", "7m", "192.0.2.7", "192.0.2.7:3260", "governance:7d", "veto files=/7/", "0700"}
 
 // submit sends one field of a form to its command, and returns the changes that the command reads.
 func submit(name string, was map[string]string, flag, text string) (field.Changes, error) {

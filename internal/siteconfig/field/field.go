@@ -24,7 +24,8 @@ type Field struct {
 	Default any
 	// Omitted describes a default that is chosen when the object is created.
 	Omitted string
-	// Zero is a word that stands for the zero value, such as "none". An emptied field of a form gets it.
+	// Zero is a word that stands for the zero value, such as "none". An emptied field of a form gets it, unless
+	// the setting is Kept.
 	Zero string
 	// Choices lists the valid values, or with Open the usual ones.
 	Choices []string
