@@ -40,9 +40,7 @@ replaced contents as NAME.before-replace. Without a trash, you need --force.
 
 The whole file or tree is captured at a single point in time, even while clients
 write to it. COPY is writable, and takes one inode for each file. For a
-read-only snapshot of a whole volume, use "ashlar snapshot create". While a node
-may be too old for volume snapshots, each file is captured at its own point in
-time instead. The command then keeps COPY, but fails.
+read-only snapshot of a whole volume, use "ashlar snapshot create".
 
 The snapshot appears under its name when it is complete and on stable storage. A
 snapshot that fails removes its files. If the command is killed or cannot reach

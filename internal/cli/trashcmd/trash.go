@@ -310,8 +310,8 @@ func newTrashSetCmd(inv *command.Invocation) *cobra.Command {
 		Use: "set [VOLUME]", Short: "set how long the trash keeps deleted files or images",
 		Long: `Sets the retention of a volume's trash. It also applies if the volume itself is
 deleted. With --images, the command sets the retention of a pool's deleted
-images instead. In an upgraded cluster, an existing volume may have no trash
-until you set a retention.
+images instead. "ashlar trash status" shows the volumes and pools whose trash is
+off.
 
 A shorter retention permanently deletes older entries. If the trash is not
 empty, shortening it therefore requires --force.
