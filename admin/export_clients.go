@@ -38,7 +38,7 @@ func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
 	}
 	all := []ExportClient{}
 	for from := ashlar.SessionID(0); ; {
-		r, err := c.listTenants(ctx, from)
+		r, err := c.listClientRecords(ctx, from)
 		if err != nil {
 			return nil, err
 		}
@@ -75,8 +75,8 @@ func (c *Conn) countDelegations(ctx context.Context, clients []wire.TenantStatus
 	return counts, nil
 }
 
-// listTenants returns one page of NFS client records.
-func (c *Conn) listTenants(ctx context.Context, from ashlar.SessionID) (r wire.TenantList, err error) {
+// listClientRecords returns one page of NFS client records.
+func (c *Conn) listClientRecords(ctx context.Context, from ashlar.SessionID) (r wire.TenantList, err error) {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
 	err = c.wire().WithSession(ctx, func(s *masterconn.Conn) error {

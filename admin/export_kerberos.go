@@ -29,7 +29,7 @@ const (
 
 // storedKeytab is the document of the keytab, which a vault.Vault encrypts.
 type storedKeytab struct {
-	Sealed []byte `json:"sealed"`
+	Encrypted []byte `json:"sealed"`
 }
 
 // SetKeytab replaces the Kerberos keytab with which all gateways serve NFS. The keytab is stored
@@ -42,7 +42,7 @@ func SetKeytab(ctx context.Context, docs ashlar.DocumentStore, secret, keytab []
 		return ashlar.E("keytab", ashlar.Auth, "", errors.New("the keytab is encrypted with the cluster secret, which only administrators have"))
 	}
 	v := vault.New(secret, vault.Keytab)
-	return state.Change(ctx, docs, keytabDocument, func(k *storedKeytab) { k.Sealed = v.Seal(keytabDocument, keytab) })
+	return state.Change(ctx, docs, keytabDocument, func(k *storedKeytab) { k.Encrypted = v.Seal(keytabDocument, keytab) })
 }
 
 // ReadKeytab returns the keytab, or nil if there is none. It fails with [ashlar.Auth] for a wrong
@@ -53,7 +53,7 @@ func ReadKeytab(ctx context.Context, docs ashlar.DocumentReader, secret []byte) 
 		return nil, err
 	}
 	v := vault.New(secret, vault.Keytab)
-	keytab, err := v.Open(keytabDocument, all[0].Sealed)
+	keytab, err := v.Open(keytabDocument, all[0].Encrypted)
 	if err != nil {
 		return nil, ashlar.E("keytab", ashlar.Auth, "", errors.New("the keytab was encrypted with a different cluster secret; set it again with `ashlar export keytab set`"))
 	}

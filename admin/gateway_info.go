@@ -57,7 +57,7 @@ func (c *Conn) GatewayInfos(ctx context.Context) ([]GatewayInfo, error) {
 	for i := range all {
 		out[i] = GatewayInfo{Gateway: all[i], Images: []string{}, Sessions: []report.TargetSession{}}
 		for _, o := range owners {
-			if o.Gateway == all[i].Name && o.Life != 0 {
+			if o.Gateway == all[i].Name && o.Session != 0 {
 				out[i].Images = append(out[i].Images, o.Source)
 			}
 		}

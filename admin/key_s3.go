@@ -44,7 +44,7 @@ var (
 type S3Key struct {
 	Name      string `json:"name"`       // unique among the valid keys of all kinds
 	AccessKey string `json:"access_key"` // access key ID that clients send
-	Sealed    []byte `json:"sealed"`     // secret access key, encrypted with the cluster's secret
+	Encrypted []byte `json:"sealed"`     // secret access key, encrypted with the cluster's secret
 	// Buckets lists the buckets that the key may use, each as BUCKET, BUCKET/PREFIX or [AllBuckets].
 	Buckets []string `json:"buckets"`
 	// BucketIDs has the ID of each bucket that Buckets names. An entry of Buckets does not apply
@@ -83,7 +83,7 @@ func (k *S3Key) Expired(now time.Time) bool { return !k.Expires.IsZero() && !now
 
 // Secret decrypts the secret access key with the cluster's secret from [Conn.Secret].
 func (k *S3Key) Secret(clusterSecret []byte) (string, error) {
-	secret, err := vault.New(clusterSecret, vault.S3Key).Open(k.Name, k.Sealed)
+	secret, err := vault.New(clusterSecret, vault.S3Key).Open(k.Name, k.Encrypted)
 	if err != nil {
 		return "", ashlar.E("key", ashlar.Auth, k.Name, errors.New("the key was encrypted with a different cluster secret; revoke it and create it again"))
 	}
@@ -140,7 +140,7 @@ func ReadS3Keys(ctx context.Context, docs ashlar.DocumentReader) ([]S3Key, uint6
 
 // CreateS3Key stores the key k and returns its secret access key. It generates the access key and
 // the secret, unless you pass both to keep the credentials of another S3 server. It also sets
-// Sealed, BucketIDs, DataOnly, ReusesName, Created and By. The named buckets must exist. [Conn.RevokeKey] revokes the key.
+// Encrypted, BucketIDs, DataOnly, ReusesName, Created and By. The named buckets must exist. [Conn.RevokeKey] revokes the key.
 //
 // CreateS3Key fails with [ashlar.Exist] if a valid key has the same name, or if any key has or had the access key.
 func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string, error) {
@@ -217,7 +217,7 @@ func (s *S3KeyCreator) Create(ctx context.Context, k *S3Key, secret string) (_ s
 	if err := s.resolve(ctx, k); err != nil {
 		return "", err
 	}
-	k.Sealed = vault.New(s.clusterSecret, vault.S3Key).Seal(k.Name, []byte(secret))
+	k.Encrypted = vault.New(s.clusterSecret, vault.S3Key).Seal(k.Name, []byte(secret))
 	k.Created = time.Now().UTC()
 	value, err := json.Marshal(k)
 	if err != nil {
@@ -258,7 +258,7 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 		if err := change(k); err != nil {
 			return err
 		}
-		k.Name, k.AccessKey, k.Sealed, k.ReusesName = was.Name, was.AccessKey, was.Sealed, was.ReusesName
+		k.Name, k.AccessKey, k.Encrypted, k.ReusesName = was.Name, was.AccessKey, was.Encrypted, was.ReusesName
 		if err := k.Check(); err != nil {
 			return err
 		}

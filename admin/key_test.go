@@ -55,12 +55,12 @@ func (c cluster) testProvisioningKey(t *testing.T) {
 	c.testTrashWithoutSweep(t, host)
 
 	conn := plumbing.Wire(host.Admin())
-	sealed, err := conn.SealTargetSecret(ctx, "image-target/default/a/", []byte("secret"))
+	sealed, err := conn.EncryptTargetSecret(ctx, "image-target/default/a/", []byte("secret"))
 	c.Check(err)
-	if text, err := conn.OpenTargetSecret(ctx, "image-target/default/a/", sealed); string(text) != "secret" {
+	if text, err := conn.DecryptTargetSecret(ctx, "image-target/default/a/", sealed); string(text) != "secret" {
 		t.Errorf("the secret is %q: %v", text, err)
 	}
-	_, err = conn.OpenTargetSecret(ctx, "image-target/default/b/", sealed)
+	_, err = conn.DecryptTargetSecret(ctx, "image-target/default/b/", sealed)
 	wantKind(t, "decrypt the secret of another record", err, ashlar.Invalid)
 
 	v, err := host.Volume(ctx, "claims")

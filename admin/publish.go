@@ -60,7 +60,7 @@ func (c *Conn) PublishImage(ctx context.Context, image string, o PublishOptions)
 		return nil, err
 	}
 	secret := []byte(rand.Text())
-	if want.Sealed, err = c.wire().SealTargetSecret(ctx, state.PublicationDocument(want.Image), secret); err != nil {
+	if want.Encrypted, err = c.wire().EncryptTargetSecret(ctx, state.PublicationDocument(want.Image), secret); err != nil {
 		return nil, err
 	}
 	if err = want.Put(ctx, c); errors.Is(err, ashlar.Exist) {
@@ -110,7 +110,7 @@ func (c *Conn) publishedSecret(ctx context.Context, want *state.Publication) ([]
 	case p.ReadOnly != want.ReadOnly:
 		err = ashlar.E("publish image", ashlar.Exist, p.Image, errors.New("the image is published with a different read-only setting"))
 	default:
-		return c.wire().OpenTargetSecret(ctx, state.PublicationDocument(p.Image), p.Sealed)
+		return c.wire().DecryptTargetSecret(ctx, state.PublicationDocument(p.Image), p.Encrypted)
 	}
 	return nil, cmderr.Hintf(err, "`ashlar target published remove %s` disconnects its initiator", p.Image)
 }

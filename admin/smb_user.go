@@ -26,8 +26,8 @@ var smbUserName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_.-]{0,31}$`)
 
 // SMBUser gives an SMB password to a Unix account on the gateways' machines.
 type SMBUser struct {
-	Name   string `json:"name"`   // name of the account
-	Sealed []byte `json:"sealed"` // hash of the password, encrypted like Account.Sealed
+	Name      string `json:"name"`   // name of the account
+	Encrypted []byte `json:"sealed"` // hash of the password, encrypted like Account.Encrypted
 	// CreateAccount makes the gateways provide the Unix account, with the IDs [SMBAccountUID] and
 	// [SMBAccountGID]. Since 0.13.0.
 	CreateAccount bool `json:"create_account,omitempty"`
@@ -51,7 +51,7 @@ const providedIDs = 1 << 27
 // [Conn.Secret].
 func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
 	v := vault.New(secret, vault.SMBUser)
-	hash, err := v.Open(u.Name, u.Sealed)
+	hash, err := v.Open(u.Name, u.Encrypted)
 	if err != nil {
 		return nil, ashlar.E("user", ashlar.Auth, u.Name, errors.New("the password was encrypted with a different cluster secret; set it again with `ashlar smb user set`"))
 	}
@@ -109,7 +109,7 @@ func putSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, n
 	}
 	v := vault.New(secret, vault.SMBUser)
 	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) {
-		u.Name, u.Sealed = name, v.Seal(name, hash)
+		u.Name, u.Encrypted = name, v.Seal(name, hash)
 		if create != nil {
 			u.CreateAccount = *create
 		}

@@ -25,9 +25,9 @@ type Account struct {
 	Name string `json:"name"`
 	// Made is a sequence number that orders accounts by creation.
 	Made uint64 `json:"made"`
-	// Sealed is a nonce of 12 bytes and the secret, encrypted with AES-256-GCM and bound to Name.
+	// Encrypted is a nonce of 12 bytes and the secret, encrypted with AES-256-GCM and bound to Name.
 	// The key is derived from the cluster's secret by HKDF-SHA-256.
-	Sealed []byte `json:"sealed"`
+	Encrypted []byte `json:"sealed"`
 }
 
 // String returns only the name, so that logging an account does not reveal its encrypted secret.
@@ -81,7 +81,7 @@ func (t *Targets) AddAccount(name string, secret []byte, replace bool) error {
 		}
 		t.Accounts = append(t.Accounts, a)
 	}
-	a.Sealed = t.vault.Seal(name, secret)
+	a.Encrypted = t.vault.Seal(name, secret)
 	return nil
 }
 
@@ -91,7 +91,7 @@ func (t *Targets) Secret(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	secret, err := t.vault.Open(a.Name, a.Sealed)
+	secret, err := t.vault.Open(a.Name, a.Encrypted)
 	if err != nil {
 		return nil, ashlar.E("account", ashlar.Auth, a.Name,
 			errors.New("the CHAP secret was encrypted with a different cluster secret; set it again with `ashlar target account set "+a.Name+"`"))

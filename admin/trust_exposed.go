@@ -21,7 +21,7 @@ type ExposedCredentials struct {
 // exposedRecords lists the configuration records that contain credentials.
 var exposedRecords = []struct {
 	prefix, kind, replace string
-	sealedOnly            bool // a record without an encrypted secret has no credential
+	encryptedOnly         bool // a record without an encrypted secret has no credential
 }{
 	{prefix: S3KeyDocuments, kind: "S3 keys", replace: "create a new key with `ashlar key create --s3`, then run `ashlar key revoke NAME`"},
 	{prefix: accountPrefix, kind: "CHAP accounts", replace: "run `ashlar target account set NAME`, and update the initiators"},
@@ -30,8 +30,8 @@ var exposedRecords = []struct {
 	{prefix: "smb/user/", kind: "SMB passwords", replace: "run `ashlar smb user set NAME`"},
 	{prefix: keytabDocument, kind: "Kerberos keytab", replace: "create new keys in the KDC, then run `ashlar export keytab set`"},
 	{prefix: "console/user/", kind: "console users", replace: "run `ashlar console user set NAME` to change the password, or `ashlar console user remove NAME`"},
-	{prefix: "backup/", kind: "secret keys of backup stores", sealedOnly: true, replace: "create a new key at the store, then run `ashlar backup set NAME --access-key ID`"},
-	{prefix: "alert/receiver/", kind: "passwords and URLs of alert receivers", sealedOnly: true, replace: "change them at the receiver, then run `ashlar alert remove NAME` and `ashlar alert add`"},
+	{prefix: "backup/", kind: "secret keys of backup stores", encryptedOnly: true, replace: "create a new key at the store, then run `ashlar backup set NAME --access-key ID`"},
+	{prefix: "alert/receiver/", kind: "passwords and URLs of alert receivers", encryptedOnly: true, replace: "change them at the receiver, then run `ashlar alert remove NAME` and `ashlar alert add`"},
 }
 
 // ExposedCredentials lists the credentials that you must review after an administrator's access was
@@ -62,8 +62,10 @@ func (c *Conn) ExposedCredentials(ctx context.Context) ([]ExposedCredentials, er
 		}
 		var names []string
 		for _, d := range docs {
-			var record struct{ Sealed []byte }
-			if !kind.sealedOnly || state.Decode(d, &record) != nil || len(record.Sealed) > 0 {
+			var record struct {
+				Encrypted []byte `json:"sealed"`
+			}
+			if !kind.encryptedOnly || state.Decode(d, &record) != nil || len(record.Encrypted) > 0 {
 				names = append(names, cmp.Or(strings.Trim(strings.TrimPrefix(d.Name, kind.prefix), "/"), "nfs"))
 			}
 		}

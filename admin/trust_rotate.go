@@ -15,8 +15,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// rotationPatience is how long RotateTrust waits for a node or process that may only be slow or restarting.
-const rotationPatience = 20 * time.Second
+// rotationTimeout is how long RotateTrust waits for a node or process that may only be slow or restarting.
+const rotationTimeout = 20 * time.Second
 
 // RotateOptions holds the options of [Conn.RotateTrust]. Since 0.16.0.
 type RotateOptions struct {
@@ -180,7 +180,7 @@ func (c *Conn) awaitRotation(ctx context.Context, o *RotateOptions) (*Rotation, 
 		last = s
 		o.Progress.report(rotationSteps[s.Phase], 0, 0)
 		switch {
-		case !s.Settled || len(s.Pending) == 0 || time.Since(since) < rotationPatience && c.mayCatchUp(ctx, s.Pending, o.Force):
+		case !s.Settled || len(s.Pending) == 0 || time.Since(since) < rotationTimeout && c.mayCatchUp(ctx, s.Pending, o.Force):
 		case !o.Force:
 			return r, cmderr.Hintf(ashlar.E("rotate", ashlar.Busy, "", errors.New("the old certificate authority is still valid, because some nodes or clients have no new certificate")),
 				"%s", rotationHints[s.Phase])

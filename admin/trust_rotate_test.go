@@ -48,7 +48,7 @@ func TestAForcedRotationWaitsOnlyForNodesThatAreUp(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if waited := time.Since(began); waited >= rotationPatience != c.up {
+			if waited := time.Since(began); waited >= rotationTimeout != c.up {
 				t.Errorf("%+v: waited for %v", c, waited)
 			}
 			if cutOff := len(r.Pending) == 1 && r.Pending[0].CutOff; cutOff == c.returns {

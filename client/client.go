@@ -134,7 +134,7 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	}, rpc.ClientOptions{Local: conf.internal.Local, Clock: conf.internal.Clock, Logger: conf.Logger, Dial: conf.Dial})
 	conn, err := masterconn.Dial(ctx, masterconn.Config{
 		RPC: c.rpc, Masters: conf.Masters, Name: conf.Name, Process: conf.Process, Clock: conf.internal.Clock, Logger: conf.Logger,
-		Opens: c.opens, OnLost: c.lost, Leases: c.leases, OnRecall: c.recall, OnMoving: c.moving,
+		Opens: c.opens, OnExpired: c.sessionExpired, Leases: c.leases, OnRecall: c.recall, OnMoving: c.moving,
 		OnMasters: config.MastersSaver(conf.File, conf.Cluster, conf.Logger),
 	})
 	if err != nil {
@@ -167,12 +167,12 @@ func (c *Client) opens() []ashlar.Inode {
 	return out
 }
 
-func (c *Client) lost() {
+func (c *Client) sessionExpired() {
 	for _, i := range c.openImages() { // before there is another session (I-7)
 		i.d.End()
 	}
 	for _, f := range c.volumes() {
-		f.SessionLost()
+		f.SessionExpired()
 	}
 }
 
@@ -231,21 +231,21 @@ func (c *Client) openFS(ctx context.Context, name string, drop func(ino ashlar.I
 	c.mu.Lock()
 	c.fss = append(c.fss, f)
 	c.mu.Unlock()
-	if err := c.stopSharedJournals(ctx, r.ID); err != nil {
+	if err := c.stopSharedBuffering(ctx, r.ID); err != nil {
 		return nil, errors.Join(err, f.Close(ctx))
 	}
 	return f, nil
 }
 
-// stopSharedJournals stops the buffering of metadata changes if a volume has several open views. The
+// stopSharedBuffering stops the buffering of metadata changes if a volume has several open views. The
 // leader recalls no lease between them, so it would refuse a change whose inode another view has changed.
-func (c *Client) stopSharedJournals(ctx context.Context, volume ashlar.VolumeID) (err error) {
+func (c *Client) stopSharedBuffering(ctx context.Context, volume ashlar.VolumeID) (err error) {
 	views := slices.DeleteFunc(c.volumes(), func(f *file.FS) bool { return f.Volume().ID != volume || f.Closed() })
 	if len(views) == 1 {
 		return nil
 	}
 	for _, f := range views {
-		if stopErr := f.StopJournal(ctx); !f.Closed() {
+		if stopErr := f.StopBuffering(ctx); !f.Closed() {
 			err = errors.Join(err, stopErr)
 		}
 	}

@@ -223,7 +223,7 @@ func (f *File) Write(p []byte) (int, error) {
 		f.off += int64(n)
 		return n, err
 	}
-	n, full := f.h.Room(f.v.ctx, 0, uint64(len(p)))
+	n, full := f.h.FitQuota(f.v.ctx, 0, uint64(len(p)))
 	if err := f.dropPrivileges(0, n); err != nil {
 		return 0, err
 	}
@@ -237,7 +237,7 @@ func (f *File) Write(p []byte) (int, error) {
 
 // writeAt writes as much as quotas allow, and says so if that is not all.
 func (f *File) writeAt(p []byte, off uint64) (int, error) {
-	n, full := f.h.Room(f.v.ctx, off, uint64(len(p)))
+	n, full := f.h.FitQuota(f.v.ctx, off, uint64(len(p)))
 	if err := f.dropPrivileges(off, n); err != nil {
 		return 0, err
 	}

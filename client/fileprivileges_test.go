@@ -132,7 +132,7 @@ func TestTheCheckForPrivilegesCostsNoRequest(t *testing.T) {
 	data := []byte("data")
 	checked := requests(func(f *File) error { _, err := f.WriteAt(data, 0); return err })
 	unchecked := requests(func(f *File) error {
-		_, err := f.h.Room(f.v.ctx, 0, uint64(len(data)))
+		_, err := f.h.FitQuota(f.v.ctx, 0, uint64(len(data)))
 		return errors.Join(err, f.h.WriteAt(f.v.ctx, data, 0))
 	})
 	if !slices.Equal(checked, unchecked) {

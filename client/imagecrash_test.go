@@ -236,7 +236,7 @@ func TestAnImageIsNotChangedUnderItsNextOwner(t *testing.T) {
 				paused := false
 				m.left, m.meanwhile = n, func() {
 					paused = true
-					c.lost()
+					c.sessionExpired()
 					conn.lose()
 					i, err := other.OpenImage(t.Context(), "b", OpenImage{})
 					if errors.Is(err, ashlar.NotExist) {
@@ -433,7 +433,7 @@ func TestAChangeWhoseTurnIsOverTouchesNothing(t *testing.T) {
 				paused = false
 				m.left, m.meanwhile = n, func() {
 					paused = true
-					c.lost()
+					c.sessionExpired()
 					conn.lose()
 					_, err := other.CreateImage(t.Context(), "others", CreateImage{Size: 1 << 30})
 					ok(t, err)

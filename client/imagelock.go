@@ -73,8 +73,8 @@ func (c *Client) withLock(ctx context.Context, name string, mode LockMode, f fun
 	})
 }
 
-// inTurn calls f under an exclusive named lock.
-func (c *Client) inTurn(ctx context.Context, name string, f func(context.Context, *Lock) error) error {
+// withExclusiveLock calls f under an exclusive named lock.
+func (c *Client) withExclusiveLock(ctx context.Context, name string, f func(context.Context, *Lock) error) error {
 	l, err := c.Lock(ctx, name, EX)
 	if err != nil {
 		return err

@@ -54,7 +54,7 @@ func (c *Client) outlastReaders(ctx context.Context, uuid string) error {
 	if owner, err := c.Document(ctx, state.ImageOwnerDocuments+uuid); err != nil || owner.Version == 0 {
 		return err
 	}
-	clock.Sleep(ctx, clock.Real, state.ReadBesideMax+state.ReadBesideMax/10)
+	clock.Sleep(ctx, clock.Real, state.ReadDelegationMax+state.ReadDelegationMax/10)
 	return ctx.Err()
 }
 

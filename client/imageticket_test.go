@@ -30,7 +30,7 @@ func TestOnlyAMigrationTakesAnImageFromALiveOwner(t *testing.T) {
 		_, err = b.OpenImage(ctx, "vm", OpenImage{Ticket: &ImageTicket{Number: 3, Inode: info.Inode, Writer: 1, Migration: true}})
 		ok(t, err)
 
-		b.lost()
+		b.sessionExpired()
 		session.lose()
 		_, err = a.OpenImage(ctx, "vm", OpenImage{Ticket: &ImageTicket{Number: 4, Inode: info.Inode, Writer: 1}})
 		want(t, "a start that may have cached blocks from before the last owner", err, ashlar.Fenced)

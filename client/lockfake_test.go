@@ -37,8 +37,8 @@ func (k *locking) env() *lock.Env {
 	return &lock.Env{Now: k.now, Queue: k.queue, Live: func(s ashlar.SessionID) bool { return k.live[s] != nil }}
 }
 
-// settle tells everybody what an evaluation has made of them. mu must be held.
-func (k *locking) settle() {
+// cleanUp tells everybody what an evaluation has made of them. mu must be held.
+func (k *locking) cleanUp() {
 	k.mem.Commit()
 	_, outcomes, notices := k.queue.Settle()
 	for _, o := range outcomes {
@@ -74,7 +74,7 @@ func (k *locking) evaluate(s ashlar.SessionID, body wire.Message) (reply wire.Me
 			k.watched[lock.Notice{Session: s, Name: m.Name, Holder: m.Holder}] = notice
 		}
 	}
-	k.settle()
+	k.cleanUp()
 	return reply, outcome, notice, err
 }
 
@@ -88,7 +88,7 @@ func (k *locking) end(s ashlar.SessionID) {
 	if _, _, err := lock.Release(&k.mem, k.env(), s, 100); err != nil {
 		panic(err)
 	}
-	k.settle()
+	k.cleanUp()
 }
 
 // alive tells whether a session is.

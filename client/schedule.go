@@ -125,7 +125,7 @@ func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool
 		})
 	}
 	if replace { // the lock keeps a run from deleting snapshots by the old retention
-		err = c.inTurn(ctx, admin.ScheduleDocuments+s.Name, store)
+		err = c.withExclusiveLock(ctx, admin.ScheduleDocuments+s.Name, store)
 	} else {
 		err = store(ctx, nil)
 	}
@@ -172,7 +172,7 @@ func (c *Client) RemoveSchedule(ctx context.Context, name string, snapshots bool
 	if err != nil {
 		return err
 	}
-	return c.inTurn(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, _ *Lock) error {
+	return c.withExclusiveLock(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, _ *Lock) error {
 		of, have, err := c.takeOver(ctx, &s)
 		if err == nil && snapshots {
 			_, err = removeEach(ctx, of, have)

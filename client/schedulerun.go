@@ -30,10 +30,10 @@ type ScheduledSnapshot struct {
 type series interface {
 	// usable says why no snapshot could be taken.
 	usable(ctx context.Context) error
-	// settle removes what is half done. Who had the turn before adds no snapshot afterwards.
-	settle(ctx context.Context) error
+	// cleanUp removes what is half done. The previous holder of the lock adds no snapshot afterwards.
+	cleanUp(ctx context.Context) error
 	list(ctx context.Context) ([]ScheduledSnapshot, error)
-	// take adds one. It calls held, which fails if the turn is over, when the next settle would stop it.
+	// take adds one. It calls held, which fails if the lock is lost, when the next cleanUp would stop it.
 	take(ctx context.Context, now time.Time, held func() error) error
 	remove(ctx context.Context, s ScheduledSnapshot) error
 }
@@ -64,10 +64,10 @@ func oldestFirst(ctx context.Context, of series) ([]ScheduledSnapshot, error) {
 	return have, err
 }
 
-// takeOver begins a turn with a schedule's snapshots.
+// takeOver cleans up after the previous holder of a schedule's lock, and lists its snapshots.
 func (c *Client) takeOver(ctx context.Context, s *admin.Schedule) (of series, have []ScheduledSnapshot, err error) {
 	if of, err = c.series(ctx, s); err == nil {
-		err = of.settle(ctx)
+		err = of.cleanUp(ctx)
 	}
 	if err == nil {
 		have, err = oldestFirst(ctx, of)
@@ -79,7 +79,7 @@ func (c *Client) takeOver(ctx context.Context, s *admin.Schedule) (of series, ha
 // result. The cluster calls it automatically. Concurrent and interrupted calls are safe: they leave
 // at most one snapshot for each scheduled time, and never an incomplete one.
 func (c *Client) RunSchedule(ctx context.Context, name string) error {
-	return c.inTurn(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, l *Lock) error {
+	return c.withExclusiveLock(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, l *Lock) error {
 		s, err := admin.ReadSchedule(ctx, c, name)
 		if err != nil {
 			return err
@@ -179,7 +179,7 @@ func (i imageSeries) usable(ctx context.Context) error {
 	return nil
 }
 
-func (i imageSeries) settle(ctx context.Context) error {
+func (i imageSeries) cleanUp(ctx context.Context) error {
 	n, err := parseWhole(i.s.Image)
 	if err != nil {
 		return err

@@ -42,7 +42,7 @@ type treeSeries struct {
 	s *admin.Schedule
 }
 
-func (t treeSeries) yardName() string { return snapshotPrefix + t.s.ID }
+func (t treeSeries) workDirName() string { return snapshotPrefix + t.s.ID }
 
 // checkSource fails unless the source exists, and its path has no symbolic link.
 func (t treeSeries) checkSource(v *Volume) error {
@@ -92,31 +92,31 @@ func (t treeSeries) usable(ctx context.Context) error {
 	return t.checkSource(v)
 }
 
-func (t treeSeries) settle(ctx context.Context) error {
-	v, name := t.v.WithContext(ctx), path.Join(SnapshotsDir, t.yardName())
+func (t treeSeries) cleanUp(ctx context.Context) error {
+	v, name := t.v.WithContext(ctx), path.Join(SnapshotsDir, t.workDirName())
 	home, err := t.home(v)
 	if err != nil {
 		return removeError(name, err)
 	}
-	yard, err := v.fs.Lookup(ctx, v.cred, home, t.yardName())
+	workDir, err := v.fs.Lookup(ctx, v.cred, home, t.workDirName())
 	if err != nil {
 		return removeError(name, err)
 	}
-	list, err := v.list(yard.Inode)
+	list, err := v.list(workDir.Inode)
 	if err != nil {
 		return removeError(name, err)
 	}
 	for _, d := range list {
 		// Its maker may only have been paused. Under another name it can not show what is left of it.
-		doomed := entry{yard.Inode, newTag()}
-		if err = v.move(entry{yard.Inode, d.Name()}, doomed); err == nil {
+		doomed := entry{workDir.Inode, newTag()}
+		if err = v.move(entry{workDir.Inode, d.Name()}, doomed); err == nil {
 			err = v.removeTree(doomed, path.Join(name, doomed.name))
 		}
 		if err := removeError(name, err); err != nil {
 			return err
 		}
 	}
-	_, err = v.fs.Remove(ctx, v.cred, home, t.yardName(), true)
+	_, err = v.fs.Remove(ctx, v.cred, home, t.workDirName(), true)
 	return removeError(name, err)
 }
 
@@ -175,10 +175,10 @@ func (t treeSeries) remove(ctx context.Context, s ScheduledSnapshot) error {
 	if m, err := t.own(v, tree); m == nil { // it may have been replaced since it was listed
 		return err
 	}
-	work, err := v.plainDir(entry{home, t.yardName()}, 0o700)
+	work, err := v.plainDir(entry{home, t.workDirName()}, 0o700)
 	if err != nil {
 		return err
 	}
 	err = pathError("remove", s.Name, v.move(tree, entry{work, newTag()}))
-	return cmp.Or(err, t.settle(ctx))
+	return cmp.Or(err, t.cleanUp(ctx))
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -325,7 +325,7 @@ func (v *Volume) RemoveAll(name string) error {
 		return removeError(name, err)
 	}
 	deleter := uint32(os.Getpid()) + treeRemovals.Add(1)<<pidBits
-	return v.WithContext(names.WithDeleter(v.ctx, deleter)).removeTree(entry{dir, base}, name)
+	return v.WithContext(metacache.WithDeleter(v.ctx, deleter)).removeTree(entry{dir, base}, name)
 }
 
 // treeRemovals counts the calls of RemoveAll, so that the trash can tell them apart.

@@ -88,7 +88,7 @@ func TestSessionsOfProcessesThatWereKilledTogetherAreLostAtOnce(t *testing.T) {
 		c, addrs := killedTogether(t, time.Hour)
 		lost := make(chan struct{})
 		c.dialConfig(masterconn.Config{
-			RPC: c.clientRPC("gateway"), Name: "gateway", Process: 1, OnLost: sync.OnceFunc(func() { close(lost) }),
+			RPC: c.clientRPC("gateway"), Name: "gateway", Process: 1, OnExpired: sync.OnceFunc(func() { close(lost) }),
 		})
 		done := make(chan *fakeServer, 2)
 		go func() { done <- c.fakeServerAt("s1", addrs[0], 2, 1) }()

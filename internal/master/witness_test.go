@@ -54,7 +54,7 @@ type witnessed struct {
 	*fakeServer
 	net    sockets
 	client *rpc.Client
-	w      *masterconn.Witnesses
+	w      *masterconn.Liveness
 	dog    *testWatchdog
 
 	mu    sync.Mutex
@@ -68,7 +68,7 @@ func (c *cluster) witnessed(name string, inc ashlar.Incarnation, disk byte) *wit
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: name, Incarnation: inc, Secret: testSecret}
 	s.client = rpc.NewClient(id, rpc.ClientOptions{Dial: s.dial})
 	l := masterconn.NewLeader(s.client, c.addrs(), clock.Real, testLogger(name))
-	s.w = masterconn.KeepWitnesses(masterconn.WitnessConfig{RPC: s.client, Leader: l, Addr: s.addr, Watchdog: s.dog})
+	s.w = masterconn.KeepLiveness(masterconn.LivenessConfig{RPC: s.client, Leader: l, Addr: s.addr, Watchdog: s.dog})
 	c.t.Cleanup(s.end)
 	<-s.w.Tried()
 	return s
@@ -141,7 +141,7 @@ func TestAProcessWhoseEndIsProvenIsLostAtOnce(t *testing.T) {
 		for process, ch := range lost { // a gateway's session is in the process of its node
 			c.dialConfig(masterconn.Config{
 				RPC: c.clientRPC("gateway"), Name: "gateway", Process: process,
-				OnLost: sync.OnceFunc(func() { close(ch) }), // its next session is lost, too
+				OnExpired: sync.OnceFunc(func() { close(ch) }), // its next session is lost, too
 			})
 		}
 		a.die()
@@ -262,7 +262,7 @@ func (c *cluster) processOf(n *testMaster, inc ashlar.Incarnation) *testWatchdog
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: n.name, Incarnation: inc, Secret: testSecret}
 	client := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
 	l := masterconn.NewLeader(client, c.addrs(), clock.Real, testLogger(n.name))
-	w := masterconn.KeepWitnesses(masterconn.WitnessConfig{
+	w := masterconn.KeepLiveness(masterconn.LivenessConfig{
 		RPC: client, Leader: l, Addr: c.peer(n.name).Addr, Member: n.master.Member, Watchdog: dog,
 	})
 	c.t.Cleanup(func() { w.Close(); client.Close() })

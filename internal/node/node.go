@@ -253,14 +253,14 @@ func (n *Node) start(ctx context.Context) error {
 // openWitnesses starts the watchdog and announces this process to the masters, until the process exits.
 // The node must do so before it takes its first lease.
 func (n *Node) openWitnesses(ctx context.Context) {
-	c := masterconn.WitnessConfig{RPC: n.client, Leader: n.leader, Addr: n.conf.Advertise, Member: n.master.Member, Logger: n.log}
+	c := masterconn.LivenessConfig{RPC: n.client, Leader: n.leader, Addr: n.conf.Advertise, Member: n.master.Member, Logger: n.log}
 	if n.conf.Timing.NoWitness {
 		n.process = 0
 	} else {
 		c.Watchdog = watchdog.Start(n.process, n.log)
 	}
 	select {
-	case <-masterconn.KeepWitnesses(c).Tried():
+	case <-masterconn.KeepLiveness(c).Tried():
 	case <-ctx.Done():
 	}
 }

@@ -46,7 +46,7 @@ func RecoverSpool(ctx context.Context, conf client.Config, s *spool.Spool) (err 
 	r := spool.NewRecovery(s, conf.Logger)
 	conn, err := masterconn.Dial(ctx, masterconn.Config{
 		RPC: calls, Masters: conf.Masters, Name: conf.Name, Clock: clk, Logger: conf.Logger,
-		Leases: r.Leases, OnRecall: func(wire.Recall) {}, OnLost: cancel,
+		Leases: r.Leases, OnRecall: func(wire.Recall) {}, OnExpired: cancel,
 	})
 	if err != nil {
 		return err

@@ -27,11 +27,11 @@ type Info struct {
 // its times are apart, but for a minute at least and six hours at most.
 func Describe(s admin.Schedule, now time.Time) Info {
 	i := Info{Schedule: s, Next: s.Due(now).UTC(), State: "ok"}
-	patience := min(max(time.Duration(s.Every)*time.Second, time.Minute), 6*time.Hour)
+	grace := min(max(time.Duration(s.Every)*time.Second, time.Minute), 6*time.Hour)
 	switch {
 	case s.Error != "":
 		i.State = "failed"
-	case now.Sub(i.Next) > patience && now.Sub(s.Changed) > patience:
+	case now.Sub(i.Next) > grace && now.Sub(s.Changed) > grace:
 		i.State = "late"
 	case !i.Next.After(now):
 		i.State = "due"
@@ -39,8 +39,8 @@ func Describe(s admin.Schedule, now time.Time) Info {
 	return i
 }
 
-// Trouble says what is wrong with a schedule, "" if nothing is.
-func (i *Info) Trouble() string {
+// Problem says what is wrong with a schedule, "" if nothing is.
+func (i *Info) Problem() string {
 	switch i.State {
 	case "failed":
 		return fmt.Sprintf("snapshot schedule %s has been failing since %s: %s", i.Name, i.Failing.Local().Format(time.DateTime), ashlar.Printable(i.Error))

@@ -136,7 +136,7 @@ func TestListReportsARetentionThatExceedsTheLimit(t *testing.T) {
 		}
 	}
 	all, err := List(t.Context(), docs)
-	if err != nil || len(all) != 2 || !strings.Contains(all[0].Trouble(), "the limit is 900") || all[1].Trouble() != "" {
+	if err != nil || len(all) != 2 || !strings.Contains(all[0].Problem(), "the limit is 900") || all[1].Problem() != "" {
 		t.Errorf("got %+v, %v", all, err)
 	}
 }

@@ -122,7 +122,7 @@ func readSMBUsers(ctx context.Context, c *cluster) ([]smbUser, error) {
 	if err != nil {
 		return nil, err
 	}
-	gateways, err := state.ReadSMBHeads(ctx, c.docs)
+	gateways, err := state.ReadSMBGateways(ctx, c.docs)
 	return convert(all.Users, func(u *admin.SMBUser) smbUser {
 		hash, err := u.Hash(c.secret)
 		c.warnOfSecret(err)

@@ -22,7 +22,7 @@ const (
 
 // AddressNode is a gateway's report on floating addresses.
 type AddressNode struct {
-	Life uint64 `json:"life"` // the session in which the gateway wrote the report
+	Session uint64 `json:"life"` // the session in which the gateway wrote the report
 	// Has lists the addresses that the gateway holds.
 	Has map[netip.Addr]AddressClaim `json:"has,omitempty"`
 	// Awaits lists the addresses that the gateway is ready to take over, with the holder's Turn.
@@ -45,16 +45,16 @@ type AddressNode struct {
 
 // AddressLapse says that a gateway could not renew an address in time.
 type AddressLapse struct {
-	Turn uint64 `json:"turn"` // of the claim that ended
+	Epoch uint64 `json:"turn"` // of the claim that ended
 	// Stalled is for how many milliseconds the gateway's process did not run. It is 0 if the masters were late instead.
 	Stalled int64 `json:"stalled_ms,omitempty"`
 }
 
 // AddressClaim is a gateway's claim to hold an address.
 type AddressClaim struct {
-	// Turn is the ownership epoch. It exceeds those of all earlier claims, because a failed gateway
+	// Epoch is the ownership epoch. It exceeds those of all earlier claims, because a failed gateway
 	// cannot withdraw its claim.
-	Turn  uint64 `json:"turn"`
+	Epoch uint64 `json:"turn"`
 	Since int64  `json:"since"` // Unix seconds
 }
 
@@ -80,10 +80,10 @@ func AddressNodes(ctx context.Context, docs ashlar.DocumentReader) (map[string]A
 	return nodes, nil
 }
 
-// AddressTurn returns the highest ownership epoch that the reports claim for an address.
-func AddressTurn(nodes map[string]AddressNode, addr netip.Addr) (last uint64) {
+// AddressEpoch returns the highest ownership epoch that the reports claim for an address.
+func AddressEpoch(nodes map[string]AddressNode, addr netip.Addr) (last uint64) {
 	for _, n := range nodes {
-		last = max(last, n.Has[addr].Turn)
+		last = max(last, n.Has[addr].Epoch)
 	}
 	return last
 }

@@ -19,8 +19,8 @@ type ImageOwner struct {
 	Source string `json:"source"` // name of the image when the record was written
 	// Gateway owns the image, or is asked to take it if Life is 0. Empty is no gateway.
 	Gateway string `json:"gateway"`
-	// Life is the session in which Gateway took the image.
-	Life uint64 `json:"life"`
+	// Session is the session in which Gateway took the image.
+	Session uint64 `json:"life"`
 	// Wanted is the preferred gateway. If it is empty, the gateways balance the images.
 	Wanted string `json:"wanted,omitempty"`
 	// Followed means that the initiators' traffic chose Wanted, and may change it.
@@ -50,9 +50,9 @@ func ImageOwners(ctx context.Context, docs ashlar.DocumentReader) (map[string]Im
 	return out, revision, nil
 }
 
-// ReadBesideMax is how long gateways may still read an image directly after its owner has released
+// ReadDelegationMax is how long gateways may still read an image directly after its owner has released
 // it. The next owner ensures that they read current data in that time.
-const ReadBesideMax = time.Second
+const ReadDelegationMax = time.Second
 
 // ChangeImageOwner edits the record of an image. It may call change more than once.
 func ChangeImageOwner(ctx context.Context, docs ashlar.DocumentStore, uuid string, change func(*ImageOwner)) error {

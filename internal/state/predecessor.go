@@ -13,14 +13,14 @@ import (
 const PredecessorDocuments = "predecessor/"
 
 type predecessor struct {
-	Sealed []byte `json:"sealed"`
+	Encrypted []byte `json:"sealed"`
 }
 
 // AddSuccessorKey stores the successor key from the authority of a predecessor.
 func AddSuccessorKey(ctx context.Context, docs ashlar.DocumentStore, secret []byte, authority wire.KeyID, key []byte) error {
 	name := PredecessorDocuments + authority.String()
 	return Edit(ctx, docs, name, func(p *predecessor, _ bool) error {
-		p.Sealed = vault.New(secret, vault.SuccessorKey).Seal(name, key)
+		p.Encrypted = vault.New(secret, vault.SuccessorKey).Seal(name, key)
 		return nil
 	})
 }
@@ -40,7 +40,7 @@ func OpenSuccessorKey(d ashlar.Document, secret []byte) ([]byte, error) {
 	if err := Decode(d, &p); err != nil {
 		return nil, err
 	}
-	key, err := vault.New(secret, vault.SuccessorKey).Open(d.Name, p.Sealed)
+	key, err := vault.New(secret, vault.SuccessorKey).Open(d.Name, p.Encrypted)
 	if err != nil {
 		return nil, ashlar.E("decrypt", ashlar.Corrupt, "configuration record "+d.Name, err)
 	}

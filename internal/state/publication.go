@@ -22,8 +22,8 @@ type Publication struct {
 	UUID      string `json:"uuid"` // of the image
 	Initiator string `json:"initiator"`
 	ReadOnly  bool   `json:"read_only,omitempty"`
-	// Sealed is the encrypted CHAP secret. It is random, so its hash identifies the publication.
-	Sealed []byte `json:"sealed"`
+	// Encrypted is the encrypted CHAP secret. It is random, so its hash identifies the publication.
+	Encrypted []byte `json:"sealed"`
 	// FirstHash keeps that identity once a rotation has encrypted the secret again.
 	FirstHash []byte `json:"first_hash,omitempty"`
 	// Revoked means that the initiator has lost its access, but may not be fenced yet.
@@ -73,7 +73,7 @@ func (p *Publication) hash() []byte {
 	if len(p.FirstHash) > 0 {
 		return p.FirstHash
 	}
-	return vault.IdentityOf(p.Sealed)
+	return vault.IdentityOf(p.Encrypted)
 }
 
 // Identity returns the key of the logical unit's identifiers. It includes the name, so that a forged

@@ -11,8 +11,8 @@ import (
 const (
 	// SMBNodesDocument holds the addresses of the CTDB nodes. It is part of admin.SMB.
 	SMBNodesDocument = "smb/nodes"
-	// smbHeadPrefix starts the names of the documents smbhead/GATEWAY, each of which holds an SMBHead.
-	smbHeadPrefix = "smbhead/"
+	// smbGatewayPrefix starts the names of the documents smbhead/GATEWAY, each of which holds an SMBGateway.
+	smbGatewayPrefix = "smbhead/"
 )
 
 // AddSMBNode appends those addresses of gateways to SMBNodesDocument that are not in it yet.
@@ -35,8 +35,8 @@ func ReadSMBNodes(ctx context.Context, docs ashlar.DocumentReader) (nodes []neti
 	return nodes, err
 }
 
-// SMBHead is the latest report of a gateway that is configured to serve SMB.
-type SMBHead struct {
+// SMBGateway is the latest report of a gateway that is configured to serve SMB.
+type SMBGateway struct {
 	Gateway string `json:"gateway"`
 	Serves  bool   `json:"serves"`
 	// Problem says why the gateway does not serve, or what it lacks. It is empty during the start.
@@ -49,17 +49,17 @@ type SMBHead struct {
 	SambaVersion string `json:"samba_version,omitempty"`
 }
 
-// PutSMBHead writes the report of a gateway.
-func PutSMBHead(ctx context.Context, docs ashlar.DocumentStore, h SMBHead) error {
-	return Change(ctx, docs, smbHeadPrefix+h.Gateway, func(d *SMBHead) { *d = h })
+// PutSMBGateway writes the report of a gateway.
+func PutSMBGateway(ctx context.Context, docs ashlar.DocumentStore, h SMBGateway) error {
+	return Change(ctx, docs, smbGatewayPrefix+h.Gateway, func(d *SMBGateway) { *d = h })
 }
 
-// RemoveSMBHead deletes the report of a gateway. It fails with ashlar.NotExist.
-func RemoveSMBHead(ctx context.Context, docs ashlar.DocumentStore, gateway string) error {
-	return Remove(ctx, docs, "remove SMB gateway", smbHeadPrefix, gateway)
+// RemoveSMBGateway deletes the report of a gateway. It fails with ashlar.NotExist.
+func RemoveSMBGateway(ctx context.Context, docs ashlar.DocumentStore, gateway string) error {
+	return Remove(ctx, docs, "remove SMB gateway", smbGatewayPrefix, gateway)
 }
 
-// ReadSMBHeads lists the reports by gateway.
-func ReadSMBHeads(ctx context.Context, docs ashlar.DocumentReader) ([]SMBHead, error) {
-	return ReadAll[SMBHead](ctx, docs, smbHeadPrefix)
+// ReadSMBGateways lists the reports by gateway.
+func ReadSMBGateways(ctx context.Context, docs ashlar.DocumentReader) ([]SMBGateway, error) {
+	return ReadAll[SMBGateway](ctx, docs, smbGatewayPrefix)
 }

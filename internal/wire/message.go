@@ -56,6 +56,7 @@ package wire
 //go:generate go run ./wiregen
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -133,6 +134,11 @@ func New(k Kind) Message {
 // Kinds returns the kinds of all messages in ascending order.
 func Kinds() []Kind { return slices.Sorted(maps.Keys(messages)) }
 
+// UnknownKind returns the error for a message that this release does not know.
+func UnknownKind(k Kind) error {
+	return ashlar.E("decode", ashlar.Version, "", fmt.Errorf("the receiver does not know message kind %d; upgrade it to the release of the sender", k))
+}
+
 // Any codes a message of any kind: its kind, then its fields.
 func Any(c *Codec, m *Message) {
 	var k Kind
@@ -153,7 +159,7 @@ func Any(c *Codec, m *Message) {
 			return
 		}
 		if *m = New(k); *m == nil {
-			c.Fail("unknown message kind %d", k)
+			c.err = UnknownKind(k)
 			return
 		}
 	}

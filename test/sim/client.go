@@ -14,7 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
-	cache "github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
@@ -99,7 +99,7 @@ func (k *client) open(ctx context.Context) error {
 		return err
 	}
 	k.conn = conn
-	conn.NotifyLost(func() {
+	conn.NotifyExpired(func() {
 		if i := k.owned.Load(); i != nil {
 			i.dev.End()
 		}
@@ -119,7 +119,7 @@ func (k *client) close() error {
 	if k.files != nil {
 		// A write that timed out is discarded if its session was lost and another host then
 		// wrote the file. The unmount reports that, and the history has it as unanswered.
-		if err = k.files.client.Close(ctx); exExpiredWrites.applies(errors.Is(err, cache.ErrSessionLost) && k.c.conf.has("files")) {
+		if err = k.files.client.Close(ctx); exExpiredWrites.applies(errors.Is(err, metacache.ErrSessionExpired) && k.c.conf.has("files")) {
 			err = nil
 		}
 		// The last in-sync replica cannot vouch for unsynced writes after a power loss or a disk

@@ -62,7 +62,7 @@ type process struct {
 	master      *master.Role
 	chunkserver *chunkserver.Server
 	gateway     *gatewayRole
-	witnesses   *masterconn.Witnesses
+	witnesses   *masterconn.Liveness
 	watchdog    *watchdog // nil without proof of death
 }
 
@@ -120,7 +120,7 @@ func (p *process) start() error {
 	}
 	leader := masterconn.NewLeader(p.client, c.masterAddrs(), m.clock, log)
 	keepCredentials := p.newKeeper(leader)
-	w := masterconn.WitnessConfig{RPC: p.client, Leader: leader, Addr: m.addr, Clock: m.clock, Logger: log}
+	w := masterconn.LivenessConfig{RPC: p.client, Leader: leader, Addr: m.addr, Clock: m.clock, Logger: log}
 	if !c.conf.NoWitness {
 		p.watchdog = newWatchdog(m, id.Incarnation)
 		w.Watchdog = p.watchdog
@@ -128,7 +128,7 @@ func (p *process) start() error {
 	if p.master != nil {
 		w.Member = p.master.Member
 	}
-	p.witnesses = masterconn.KeepWitnesses(w)
+	p.witnesses = masterconn.KeepLiveness(w)
 	<-p.witnesses.Tried()
 	if m.roles.chunkserver {
 		conf := chunkserver.Config{

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -61,7 +61,7 @@ func (w *worker) writeAndReadBack(ctx context.Context, fs *file.FS, dir ashlar.I
 	}
 	first := h.Object().Layer
 	defer func() {
-		if errors.Is(err, names.ErrSessionLost) && h != nil && h.Object().Layer != first {
+		if errors.Is(err, metacache.ErrSessionExpired) && h != nil && h.Object().Layer != first {
 			err = errors.Join(err, errFrozenMeanwhile)
 		}
 	}()

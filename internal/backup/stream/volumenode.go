@@ -196,7 +196,7 @@ func (n *volumeNode) write(ctx context.Context, r *Record) error {
 	case Zero:
 		return n.handle.Zero(ctx, r.Offset, r.Size, true)
 	}
-	if fit, err := n.handle.Room(ctx, r.Offset, r.Size); err != nil {
+	if fit, err := n.handle.FitQuota(ctx, r.Offset, r.Size); err != nil {
 		return err
 	} else if fit < r.Size {
 		return ashlar.E("write", ashlar.Quota, "", nil)

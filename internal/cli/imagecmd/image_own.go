@@ -67,7 +67,7 @@ func runImageOwn(ctx context.Context, inv *command.Invocation, s *client.Client,
 		if err != nil {
 			return err
 		}
-		if o := all[info.UUID]; o.Gateway == to && o.Life != 0 {
+		if o := all[info.UUID]; o.Gateway == to && o.Session != 0 {
 			inv.Sayf("%s is owned by gateway %s", source, to)
 			return nil
 		}

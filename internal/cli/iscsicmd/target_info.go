@@ -93,7 +93,7 @@ func DescribeTarget(ctx context.Context, c Targets, name string) (*TargetInfo, e
 				return nil, err
 			default:
 				u.Bytes, uuid = s.Size, s.UUID
-				if o := owners[uuid]; o.Life != 0 {
+				if o := owners[uuid]; o.Session != 0 {
 					u.Gateway = o.Gateway
 				}
 			}

@@ -242,7 +242,7 @@ func printSchedules(inv *command.Invocation, all []schedule.Info) error {
 		if inv.HidesFileNames() {
 			i.Error = command.CauseForAdmins
 		}
-		if what := i.Trouble(); what != "" {
+		if what := i.Problem(); what != "" {
 			inv.Sayf("%s", what)
 		}
 	}

@@ -223,7 +223,7 @@ func TestAGatewaySaysWhyItsAddressExpired(t *testing.T) {
 				c.mu.Unlock()
 				clock.Sleep(t.Context(), clock.Real, time.Minute)
 				got := expiries()[netip.MustParseAddr("192.0.2.1")]
-				if got.Turn != 1 || (time.Duration(got.Stalled)*time.Millisecond).Round(time.Second) != x.stall {
+				if got.Epoch != 1 || (time.Duration(got.Stalled)*time.Millisecond).Round(time.Second) != x.stall {
 					t.Errorf("the gateway reports %+v", got)
 				}
 				if err := s.Stop(t.Context()); err != nil {

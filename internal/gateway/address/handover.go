@@ -44,7 +44,7 @@ func (c *candidate) lingers(v *View, to string) bool {
 		c.unwanted = time.Now()
 	}
 	claim, has := me.Has[addr]
-	return (!has || v.Nodes[to].Awaits[addr] != claim.Turn) && time.Since(c.unwanted) < awaitMax
+	return (!has || v.Nodes[to].Awaits[addr] != claim.Epoch) && time.Since(c.unwanted) < awaitMax
 }
 
 // noteReleases notes which addresses their owners have removed since s.all. mu must be held.
@@ -59,7 +59,7 @@ func (s *Service) noteReleases(now *Table) {
 	}
 	for name, n := range s.all.Nodes {
 		for addr, claim := range n.Has {
-			if now.Nodes[name].Life == n.Life && claim.Turn == s.all.Epoch(addr) && now.Epoch(addr) < claim.Turn {
+			if now.Nodes[name].Session == n.Session && claim.Epoch == s.all.Epoch(addr) && now.Epoch(addr) < claim.Epoch {
 				s.released[addr] = time.Now()
 			}
 		}

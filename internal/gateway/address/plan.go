@@ -30,7 +30,7 @@ type Place struct {
 // Owner returns the gateway that has an address, as far as that is known, "" for none.
 func (v *View) Owner(addr netip.Addr) string {
 	for _, name := range v.Willing {
-		if c, has := v.Nodes[name].Has[addr]; has && c.Turn == v.Epoch(addr) {
+		if c, has := v.Nodes[name].Has[addr]; has && c.Epoch == v.Epoch(addr) {
 			return name
 		}
 	}

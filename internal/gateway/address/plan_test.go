@@ -36,7 +36,7 @@ func (v *View) follow() (moved bool) {
 			epoch := v.Epoch(addr) + 1
 			delete(v.Nodes[v.Owner(addr)].Has, addr)
 			if to != "" {
-				v.Nodes[to].Has[addr] = state.AddressClaim{Turn: epoch}
+				v.Nodes[to].Has[addr] = state.AddressClaim{Epoch: epoch}
 			}
 			moved = true
 		}
@@ -161,7 +161,7 @@ func TestEachPoolIsSharedOut(t *testing.T) {
 	v := world(4, "n1", "n2")
 	for i := range v.List {
 		v.List[i].Pool = v.Willing[i/2]
-		v.Nodes[v.Willing[i/2]].Has[v.List[i].Net.Addr()] = state.AddressClaim{Turn: 1}
+		v.Nodes[v.Willing[i/2]].Has[v.List[i].Net.Addr()] = state.AddressClaim{Epoch: 1}
 	}
 	v.converge(t)
 	for i := 0; i < len(v.List); i += 2 {
@@ -175,7 +175,7 @@ func TestEachPoolIsSharedOut(t *testing.T) {
 func crowded() *View {
 	v := world(3, "n1", "n2")
 	for _, a := range v.List {
-		v.Nodes["n1"].Has[a.Net.Addr()] = state.AddressClaim{Turn: 1}
+		v.Nodes["n1"].Has[a.Net.Addr()] = state.AddressClaim{Epoch: 1}
 	}
 	return v
 }

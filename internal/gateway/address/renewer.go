@@ -55,7 +55,7 @@ func (r *renewer) reportExpiry() {
 	r.look(time.Now())
 	r.mu.Lock()
 	claim, held := r.has[r.a.Net.Addr()]
-	expiry := state.AddressLapse{Turn: claim.Turn, Stalled: r.stalled.Milliseconds()}
+	expiry := state.AddressLapse{Epoch: claim.Epoch, Stalled: r.stalled.Milliseconds()}
 	if held {
 		if len(r.expired) == expiriesMax {
 			delete(r.expired, slices.MinFunc(slices.Collect(maps.Keys(r.expired)), netip.Addr.Compare))

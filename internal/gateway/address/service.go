@@ -278,7 +278,7 @@ func (s *Service) view() *View {
 	if !ok || s.all == nil {
 		return nil
 	}
-	me := state.AddressNode{Life: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
+	me := state.AddressNode{Session: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
 	maps.DeleteFunc(s.expired, func(addr netip.Addr, _ state.AddressLapse) bool { return s.all.Find(addr) == nil })
 	me.Ailing, me.Spare, me.Lapsed = s.services.failed(), s.spare(), maps.Clone(s.expired)
 	if s.conf.SMB != nil {
@@ -329,7 +329,7 @@ func (s *Service) speak(ctx context.Context, words <-chan state.AddressNode) {
 }
 
 func (s *Service) write(ctx context.Context, n state.AddressNode) bool {
-	if n.Life == 0 {
+	if n.Session == 0 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
@@ -358,7 +358,7 @@ func (s *Service) mine(a *admin.Address) bool {
 			n.Unable[addr] = "the gateway's lock on the address expired"
 		}
 		if name == s.conf.Name {
-			n.Has = map[netip.Addr]state.AddressClaim{addr: {Turn: v.Epoch(addr) + 1}}
+			n.Has = map[netip.Addr]state.AddressClaim{addr: {Epoch: v.Epoch(addr) + 1}}
 			delete(n.Unable, addr)
 			n.Failed = ""
 		}
@@ -372,7 +372,7 @@ func (s *Service) set(a *admin.Address, has bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if has {
-		s.has[a.Net.Addr()] = state.AddressClaim{Turn: s.all.Epoch(a.Net.Addr()) + 1, Since: time.Now().Unix()}
+		s.has[a.Net.Addr()] = state.AddressClaim{Epoch: s.all.Epoch(a.Net.Addr()) + 1, Since: time.Now().Unix()}
 	} else {
 		delete(s.has, a.Net.Addr())
 		delete(s.connections, a.Net.Addr())

@@ -20,10 +20,10 @@ import (
 func TestWhatAGatewaySaysIsOneDocument(t *testing.T) {
 	why := strings.Repeat("x", 200)
 	for what, say := range map[string]func(*Service, netip.Addr){
-		"has all":        func(s *Service, a netip.Addr) { s.has[a] = state.AddressClaim{Turn: 99999, Since: time.Now().Unix()} },
+		"has all":        func(s *Service, a netip.Addr) { s.has[a] = state.AddressClaim{Epoch: 99999, Since: time.Now().Unix()} },
 		"refuses all":    func(s *Service, a netip.Addr) { s.refused[a] = refusal{why, time.Now().Add(time.Hour)} },
 		"fails a check":  func(s *Service, _ netip.Addr) { s.checks.unlisted = why },
-		"stops with all": func(s *Service, a netip.Addr) { s.leaving, s.has[a] = true, state.AddressClaim{Turn: 1, Since: 1} },
+		"stops with all": func(s *Service, a netip.Addr) { s.leaving, s.has[a] = true, state.AddressClaim{Epoch: 1, Since: 1} },
 	} {
 		s := &Service{
 			conf:    Config{Name: "n1", Cluster: new(fakeCluster), Gateways: func() (_, _ []string, ok bool) { return nil, nil, true }},

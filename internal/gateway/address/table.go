@@ -36,4 +36,4 @@ func ReadTable(ctx context.Context, docs ashlar.DocumentReader) (*Table, error) 
 func (t *Table) Find(addr netip.Addr) *admin.Address { return admin.FindAddress(t.List, addr) }
 
 // Epoch returns the highest ownership epoch of an address.
-func (t *Table) Epoch(addr netip.Addr) uint64 { return state.AddressTurn(t.Nodes, addr) }
+func (t *Table) Epoch(addr netip.Addr) uint64 { return state.AddressEpoch(t.Nodes, addr) }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/clientstate"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -149,7 +149,7 @@ func (c *request) statusOf(err error) status {
 	case clientstate.Unsure(err):
 		c.unsure = true
 		return errDelay
-	case errors.Is(err, names.ErrSessionLost), errors.Is(err, object.ErrUnsyncedLost), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), kind.Retryable():
+	case errors.Is(err, metacache.ErrSessionExpired), errors.Is(err, object.ErrUnsyncedLost), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), kind.Retryable():
 		return errDelay
 	case kind == ashlar.Canceled: // the gateway is stopping, and a change may have taken effect
 		c.unsure = true

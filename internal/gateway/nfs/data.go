@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 )
 
 // How durable a WRITE is to be, as the RFC numbers it.
@@ -105,8 +105,8 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 		return errFBig
 	}
 	data = data[:min(uint64(len(data)), ashlar.FileSizeMax-off)]
-	verifier, told := c.record.Verifier(h), h.Told() // before: if the session ends meanwhile, the client is to send it again
-	writable, err := h.Room(c.ctx, off, uint64(len(data)))
+	verifier, told := c.record.Verifier(h), h.ReportedErrors() // before: if the session ends meanwhile, the client is to send it again
+	writable, err := h.FitQuota(c.ctx, off, uint64(len(data)))
 	if errors.Is(err, ashlar.Quota) { // nothing was written, so the verifier stays
 		return errDQuot
 	} else if err != nil {
@@ -126,7 +126,7 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 		if err := h.Sync(c.ctx, stable == dataSync); err != nil {
 			return c.statusOf(err)
 		}
-		if h.Told() != told { // another call has heard of a failure, which may be this one's
+		if h.ReportedErrors() != told { // another call has heard of a failure, which may be this one's
 			return errDelay
 		}
 	}
@@ -160,7 +160,7 @@ func (c *request) commitData(h *file.Handle) status {
 	c.does(meter.Sync, 0)
 	for {
 		err := h.Sync(c.ctx, false)
-		if errors.Is(err, names.ErrSessionLost) && c.ctx.Err() == nil { // told once
+		if errors.Is(err, metacache.ErrSessionExpired) && c.ctx.Err() == nil { // told once
 			continue
 		}
 		if err != nil {

@@ -43,9 +43,9 @@ func eachMove(t *testing.T, test func(t *testing.T, s *setting, move func() *set
 	for name, move := range map[string]func(*setting) *setting{
 		"handed over": func(s *setting) *setting { return s.another() },
 		"stopped":     func(s *setting) *setting { s.server.Close(context.Background()); return s.another() },
-		"lost":        func(s *setting) *setting { s.here.Lose(); return s.another() },
+		"lost":        func(s *setting) *setting { s.here.Expire(); return s.another() },
 		"lost and back": func(s *setting) *setting {
-			s.here.Lose()
+			s.here.Expire()
 			s.eventually("the loss is noticed", func() bool { return len(s.server.records.Records()) == 0 })
 			return s
 		},
@@ -233,7 +233,7 @@ func TestAWriteIsRepeatedAfterADeathOnlyUntilItIsAnswered(t *testing.T) {
 	p.on(f, lockOp(id, "process", writeLock, 0, 5), ok)
 	write := writeOp(id, 0, fileSync, "first")
 	p.on(f, write, ok)
-	s.here.Lose()
+	s.here.Expire()
 	next := s.another()
 	p.c = next.dial(0).c
 	p.ask(p.sequence(0, p.seq[0], true), putFH(f), write).want(opSequence, errBadSession)
@@ -343,7 +343,7 @@ func TestAWriteThatWasHeldUpDoesNotLand(t *testing.T) {
 	s.write("f", "none") // which takes the lease
 	p.send(p.sequence(1, 1, true), putFH(f), writeOp(id, 0, fileSync, "late"))
 	<-held
-	s.here.Lose()
+	s.here.Expire()
 	old := *p
 	p.follow(next)
 	p.on(f, writeOp(id, 0, fileSync, "good"), ok)

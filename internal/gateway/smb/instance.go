@@ -239,7 +239,7 @@ func (in *instance) watch(ctx context.Context) error {
 			return err
 		}
 		useless := len(in.shares) == 0 && lacks != nil
-		in.say(state.SMBHead{Serves: err == nil && !useless, Accounts: in.accounts, Edition: in.edition, SambaVersion: in.build.Version}, cmp.Or(err, lacks))
+		in.say(state.SMBGateway{Serves: err == nil && !useless, Accounts: in.accounts, Edition: in.edition, SambaVersion: in.build.Version}, cmp.Or(err, lacks))
 		select {
 		case <-time.After(probeEvery):
 		case <-in.changed:

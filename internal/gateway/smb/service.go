@@ -46,9 +46,9 @@ type Service struct {
 	ended   chan struct{}
 
 	wanted  atomic.Pointer[admin.SMB]
-	changed chan struct{}                 // wanted has
-	state   atomic.Pointer[state.SMBHead] // nil while it is not to serve
-	news    chan struct{}                 // of state
+	changed chan struct{}                    // wanted has
+	state   atomic.Pointer[state.SMBGateway] // nil while it is not to serve
+	news    chan struct{}                    // of state
 }
 
 // Start starts the service of a node that is a gateway. secret returns the cluster's secrets.
@@ -105,11 +105,11 @@ func (s *Service) run(ctx context.Context) {
 		var again <-chan time.Time
 		if s.enabled() {
 			if s.state.Load() == nil {
-				s.say(state.SMBHead{}, nil)
+				s.say(state.SMBGateway{}, nil)
 			}
 			in := newInstance(s)
 			if err := in.run(ctx); ctx.Err() == nil {
-				s.say(state.SMBHead{SambaVersion: in.build.Version}, err)
+				s.say(state.SMBGateway{SambaVersion: in.build.Version}, err)
 			}
 			in.stop()
 			again = time.After(againAfter)
@@ -150,7 +150,7 @@ func (s *Service) backOff(ctx context.Context, err error) {
 }
 
 // say records the status of the instance.
-func (s *Service) say(h state.SMBHead, problem error) {
+func (s *Service) say(h state.SMBGateway, problem error) {
 	if h.Gateway = s.node.Name; problem != nil && !errors.Is(problem, errOutdated) {
 		h.Problem = fmt.Sprintf("%.*s", problemMax, strings.ReplaceAll(problem.Error(), "\n", "; "))
 	}
@@ -170,9 +170,9 @@ func (s *Service) speak(ctx context.Context) {
 		}
 		var err error
 		if h := s.state.Load(); h != nil {
-			err = state.PutSMBHead(ctx, s.cluster, *h)
+			err = state.PutSMBGateway(ctx, s.cluster, *h)
 		} else {
-			err = state.RemoveSMBHead(ctx, s.cluster, s.node.Name)
+			err = state.RemoveSMBGateway(ctx, s.cluster, s.node.Name)
 		}
 		if err != nil && !errors.Is(err, ashlar.NotExist) {
 			s.backOff(ctx, err)

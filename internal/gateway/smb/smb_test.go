@@ -46,20 +46,20 @@ func TestStatusTellsWhatEachGatewayLacks(t *testing.T) {
 	all, err := admin.ReadSMB(ctx, docs)
 	check(t, err)
 	cases := []struct {
-		instance state.SMBHead
+		instance state.SMBGateway
 		want     string
 	}{
-		{state.SMBHead{Gateway: "a", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 1}}, "serves: ."},
-		{state.SMBHead{Gateway: "b", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 2}}, "2 on this gateway and 1 on another"},
-		{state.SMBHead{Gateway: "c", Serves: true, Edition: all.Edition}, "no account alice"},
-		{state.SMBHead{Gateway: "d", Serves: true}, "behind: ."},
-		{state.SMBHead{Gateway: "e"}, "starts: ."},
-		{state.SMBHead{Gateway: "f", Problem: "why"}, "fails: why."},
-		{state.SMBHead{Gateway: "gone", Serves: true, Problem: "old"}, "silent: ."},
+		{state.SMBGateway{Gateway: "a", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 1}}, "serves: ."},
+		{state.SMBGateway{Gateway: "b", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 2}}, "2 on this gateway and 1 on another"},
+		{state.SMBGateway{Gateway: "c", Serves: true, Edition: all.Edition}, "no account alice"},
+		{state.SMBGateway{Gateway: "d", Serves: true}, "behind: ."},
+		{state.SMBGateway{Gateway: "e"}, "starts: ."},
+		{state.SMBGateway{Gateway: "f", Problem: "why"}, "fails: why."},
+		{state.SMBGateway{Gateway: "gone", Serves: true, Problem: "old"}, "silent: ."},
 	}
 	var gateways []admin.GatewayInfo
 	for _, c := range cases {
-		check(t, state.PutSMBHead(ctx, docs, c.instance))
+		check(t, state.PutSMBGateway(ctx, docs, c.instance))
 		gateways = append(gateways, admin.GatewayInfo{Gateway: admin.Gateway{Name: c.instance.Gateway}, Answers: c.instance.Gateway != "gone"})
 	}
 	st, err := ReadStatus(ctx, docs, gateways)

@@ -41,7 +41,7 @@ const (
 
 // ReadStatus asks the masters what gateways have said.
 func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admin.GatewayInfo) (*Status, error) {
-	statuses, err := state.ReadSMBHeads(ctx, docs)
+	statuses, err := state.ReadSMBGateways(ctx, docs)
 	if err != nil {
 		return nil, err
 	}

@@ -74,7 +74,7 @@ func TestWhatDocumentsSay(t *testing.T) {
 	s.check(err)
 	net := netip.MustParsePrefix("192.0.2.1/24")
 	has := func(life ashlar.SessionID, turn uint64) state.AddressNode {
-		return state.AddressNode{Life: uint64(life), Has: map[netip.Addr]state.AddressClaim{net.Addr(): {Turn: turn}}}
+		return state.AddressNode{Session: uint64(life), Has: map[netip.Addr]state.AddressClaim{net.Addr(): {Epoch: turn}}}
 	}
 	image := func(snapshots ...client.ImageSnapshot) client.ImageInfo {
 		return client.ImageInfo{Size: 512, Snapshots: snapshots}
@@ -84,15 +84,15 @@ func TestWhatDocumentsSay(t *testing.T) {
 		value      any
 		want       string
 	}{
-		{"", "account/a", admin.Account{Sealed: []byte("one")}, "account a created"},
-		{"", "account/a", admin.Account{Sealed: []byte("two")}, "account a changed"},
-		{"", "account/a", admin.Account{Sealed: []byte("two")}, ""},
+		{"", "account/a", admin.Account{Encrypted: []byte("one")}, "account a created"},
+		{"", "account/a", admin.Account{Encrypted: []byte("two")}, "account a changed"},
+		{"", "account/a", admin.Account{Encrypted: []byte("two")}, ""},
 		{"", "account/a", nil, "account a deleted"},
 		{"", "account/never", nil, ""},
 		{"console n1", "console/login/x", []byte(`{"name":"alice"}`), ""},
 		{"", "console/login/x", nil, "console alice signed out"},
 		{"", "mine", []byte(`{"password":"x"}`), "document mine created"},
-		{"", "s3key/k", admin.S3Key{AccessKey: "A", Sealed: []byte("x"), Buckets: []string{"b/p"}}, "key k created: access_key A, buckets + b/p"},
+		{"", "s3key/k", admin.S3Key{AccessKey: "A", Encrypted: []byte("x"), Buckets: []string{"b/p"}}, "key k created: access_key A, buckets + b/p"},
 		{"", "s3key/k", nil, "key k revoked"},
 		{"", "bucket/b", []byte(`{}`), "bucket b created"},
 		{"s3 n1", "bucket/b", []byte(`{"policy":"long","public_read":true}`), "bucket b changed: policy set, public_read true"},
@@ -117,7 +117,7 @@ func TestWhatDocumentsSay(t *testing.T) {
 		{"gateway n2", "address-node/n2", has(99, 2), "address 192.0.2.1 is held by n2: n1 released it"},
 		{"gateway n3", "address-node/n3", has(98, 3), "address 192.0.2.1 is held by n3: n2 held it, and its session ended"},
 		{"gateway n3", "address-node/n3", state.AddressNode{
-			Life: 98, Has: has(98, 4).Has, Lapsed: map[netip.Addr]state.AddressLapse{net.Addr(): {Turn: 3, Stalled: 4000}},
+			Session: 98, Has: has(98, 4).Has, Lapsed: map[netip.Addr]state.AddressLapse{net.Addr(): {Epoch: 3, Stalled: 4000}},
 		}, "address 192.0.2.1 expired on n3: " + wire.AddressLapseCause(4000) + "; address 192.0.2.1 is held by n3: it had expired there"},
 	} {
 		s.put(cmp.Or(x.host, "desk:1"), x.name, x.value)

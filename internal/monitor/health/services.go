@@ -93,7 +93,7 @@ func scheduleRisks(all []schedule.Info) (out []wire.Risk) {
 		} else if i.State != "failed" {
 			next = "add the schedule again with --replace and a shorter --keep"
 		}
-		if what := i.Trouble(); what != "" {
+		if what := i.Problem(); what != "" {
 			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskSchedule, Subject: i.Name,
 				What: what, Next: next + "; for details: ashlar snapshot schedule list " + i.Name})
 		}

@@ -129,16 +129,16 @@ func (c *Conn) Secret(ctx context.Context) ([]byte, error) {
 	return r.Secret, err
 }
 
-// SealTargetSecret has the leader encrypt a CHAP secret for the record of an image's target.
-func (c *Conn) SealTargetSecret(ctx context.Context, record string, secret []byte) ([]byte, error) {
+// EncryptTargetSecret has the leader encrypt a CHAP secret for the record of an image's target.
+func (c *Conn) EncryptTargetSecret(ctx context.Context, record string, secret []byte) ([]byte, error) {
 	var r wire.Secret
 	err := c.Do(ctx, &wire.CryptTargetSecret{Record: record, Text: secret}, &r)
 	return r.Secret, err
 }
 
-// OpenTargetSecret decrypts the result of SealTargetSecret.
-func (c *Conn) OpenTargetSecret(ctx context.Context, record string, sealed []byte) ([]byte, error) {
+// DecryptTargetSecret decrypts the result of EncryptTargetSecret.
+func (c *Conn) DecryptTargetSecret(ctx context.Context, record string, encrypted []byte) ([]byte, error) {
 	var r wire.Secret
-	err := c.Do(ctx, &wire.CryptTargetSecret{Record: record, Decrypt: true, Text: sealed}, &r)
+	err := c.Do(ctx, &wire.CryptTargetSecret{Record: record, Decrypt: true, Text: encrypted}, &r)
 	return r.Secret, err
 }

@@ -24,8 +24,8 @@ type Config struct {
 	Name    string   // what users see: host and mount point, or command
 	Clock   clock.Clock
 	Logger  *slog.Logger
-	// Process is the process of the cluster that this is, if it keeps witness
-	// connections: the session is lost as soon as that is proven dead.
+	// Process is the process of the cluster that this is, if it keeps liveness
+	// connections: the session has expired as soon as that is proven dead.
 	Process ashlar.Incarnation
 	// Opens returns the inodes that are held open, for a new leader.
 	Opens func() []ashlar.Inode
@@ -41,40 +41,40 @@ type Config struct {
 	OnMoving func(wire.Moving)
 	// OnTicket is told of every new ticket for chunkservers.
 	OnTicket func([]byte)
-	// OnLost is told that the session is lost, before another is opened.
-	OnLost func()
+	// OnExpired is told that the session has expired, before another is opened.
+	OnExpired func()
 	// OnMasters receives the list of masters, as Leader.NotifyMasters describes. It may block.
 	OnMasters func([]string)
 }
 
-// session is one session of a Conn. Its fields from generation on are guarded
+// session is one session of a Conn. Its fields from helloNumber on are guarded
 // by Conn.mu.
 type session struct {
 	id          ashlar.SessionID
 	incarnation ashlar.Incarnation
-	lost        chan struct{} // closed when the masters know it no more
+	expired     chan struct{} // closed when the masters know it no more
 	operations  *Window
 
-	generation uint64 // of the last hello
-	helloAt    uint64 // number of the view it was said to, 0 for none
-	needHello  bool
-	doubted    bool       // renew now: an operation was refused
-	asked      clock.Time // when it last was for that reason
+	helloNumber uint64 // of the last hello
+	helloAt     uint64 // number of the view it was said to, 0 for none
+	needHello   bool
+	doubted     bool       // renew now: an operation was refused
+	asked       clock.Time // when it last was for that reason
 
-	accepted    uint64 // generation of the last hello that a leader accepted
-	abandonedIn uint64 // highest generation in which an abandoned change was sent
+	accepted    uint64 // number of the last hello that a leader accepted
+	abandonedIn uint64 // highest hello number under which an abandoned change was sent
 }
 
 // owesHello reports whether a hello must precede the next operation or renewal. After a hello, the
-// leader refuses the changes of older generations, so an abandoned change cannot arrive late (I-7).
+// leader refuses the changes that follow an older hello, so an abandoned change cannot arrive late (I-7).
 // Lowest is not enough: an older change can keep it down, and most reads and all renewals ignore it.
 func (s *session) owesHello(v *view) bool {
 	return s.needHello || s.helloAt != v.number || s.abandonedIn >= s.accepted
 }
 
 func newSession(id ashlar.SessionID, inc ashlar.Incarnation) *session {
-	lost := make(chan struct{})
-	return &session{id: id, incarnation: inc, lost: lost, operations: NewWindow(ashlar.SessionWindow, lost)}
+	expired := make(chan struct{})
+	return &session{id: id, incarnation: inc, expired: expired, operations: NewWindow(ashlar.SessionWindow, expired)}
 }
 
 // Sessions is a Conn as they need it who hold something in one session: each in turn.
@@ -97,18 +97,18 @@ type Conn struct {
 
 	watching sync.WaitGroup
 
-	mu       sync.Mutex
-	closed   bool
-	now      *session      // nil between a loss and the next session
-	changed  chan struct{} // closed when something Do may wait for changed
-	refused  error         // why there will be no next session
-	ticket   []byte
-	lease    clock.Time // answers from caches may be given until then (I-6)
-	every    time.Duration
-	cluster  ashlar.ClusterID
-	history  ashlar.History
-	onTicket []func([]byte)
-	onLost   []func()
+	mu        sync.Mutex
+	closed    bool
+	now       *session      // nil between an expiry and the next session
+	changed   chan struct{} // closed when something Do may wait for changed
+	refused   error         // why there will be no next session
+	ticket    []byte
+	lease     clock.Time // answers from caches may be given until then (I-6)
+	every     time.Duration
+	cluster   ashlar.ClusterID
+	history   ashlar.History
+	onTicket  []func([]byte)
+	onExpired []func()
 }
 
 // Dial opens a session and keeps it until Close.
@@ -127,8 +127,8 @@ func Dial(ctx context.Context, cfg Config) (*Conn, error) {
 	if cfg.OnTicket != nil {
 		c.onTicket = append(c.onTicket, cfg.OnTicket)
 	}
-	if cfg.OnLost != nil {
-		c.onLost = append(c.onLost, cfg.OnLost)
+	if cfg.OnExpired != nil {
+		c.onExpired = append(c.onExpired, cfg.OnExpired)
 	}
 	if err := c.open(ctx); err != nil {
 		return nil, err
@@ -152,10 +152,10 @@ func (c *Conn) NotifyTicket(fn func([]byte)) {
 	c.mu.Unlock()
 }
 
-// NotifyLost makes fn be told of every loss, as Config.OnLost is.
-func (c *Conn) NotifyLost(fn func()) {
+// NotifyExpired registers another function like Config.OnExpired.
+func (c *Conn) NotifyExpired(fn func()) {
 	c.mu.Lock()
-	c.onLost = append(c.onLost, fn)
+	c.onExpired = append(c.onExpired, fn)
 	c.mu.Unlock()
 }
 
@@ -170,7 +170,7 @@ func (c *Conn) Session() ashlar.SessionID {
 }
 
 // WaitSession returns the session's number once there is one, and a channel
-// that is closed when it is lost.
+// that is closed when it expires.
 func (c *Conn) WaitSession(ctx context.Context) (ashlar.SessionID, <-chan struct{}, error) {
 	for {
 		c.mu.Lock()
@@ -182,7 +182,7 @@ func (c *Conn) WaitSession(ctx context.Context) (ashlar.SessionID, <-chan struct
 		case refused != nil:
 			return 0, nil, refused
 		case s != nil:
-			return s.id, s.lost, nil
+			return s.id, s.expired, nil
 		}
 		select {
 		case <-changed:
@@ -241,7 +241,7 @@ func (c *Conn) Close(ctx context.Context, unsure bool) error {
 	if s == nil {
 		return nil
 	}
-	close(s.lost)
+	close(s.expired)
 	err := c.leader.Call(ctx, &wire.SessionClose{Session: s.id, Unsure: unsure}, nil)
 	if errors.Is(err, ashlar.NoSession) {
 		return nil
@@ -301,7 +301,7 @@ func (c *Conn) open(ctx context.Context) error {
 				return nil
 			}
 		}
-		if errors.Is(err, ashlar.NoSession) { // lost between the two
+		if errors.Is(err, ashlar.NoSession) { // expired between the two
 			m.Nonce = random64()
 		} else if !c.leader.again(ctx, v, err) {
 			return endOf(ctx, err)
@@ -323,8 +323,8 @@ func (c *Conn) try(ctx context.Context, v *view, d time.Duration, req, reply wir
 // goroutine at a time.
 func (c *Conn) hello(ctx context.Context, v *view, s *session) error {
 	c.mu.Lock()
-	s.generation++
-	m := &wire.SessionHello{Session: s.id, Incarnation: s.incarnation, Generation: s.generation, Lowest: s.operations.Lowest()}
+	s.helloNumber++
+	m := &wire.SessionHello{Session: s.id, Incarnation: s.incarnation, Generation: s.helloNumber, Lowest: s.operations.Lowest()}
 	c.mu.Unlock()
 	if c.cfg.Opens != nil {
 		m.Opens = c.cfg.Opens()
@@ -387,8 +387,8 @@ func (c *Conn) renewed(s *session, sent clock.Time, leaseMs uint32, ticket []byt
 	}
 }
 
-// lose gives a session up, once.
-func (c *Conn) lose(s *session) {
+// expire gives a session up, once.
+func (c *Conn) expire(s *session) {
 	c.mu.Lock()
 	if c.now != s {
 		c.mu.Unlock()
@@ -396,9 +396,9 @@ func (c *Conn) lose(s *session) {
 	}
 	c.now = nil
 	c.lease = 0
-	close(s.lost)
+	close(s.expired)
 	c.change()
-	told := c.onLost
+	told := c.onExpired
 	c.mu.Unlock()
 	c.log.Warn("the session with the masters has expired", "session", fmt.Sprint(uint64(s.id)))
 	for _, f := range told {

@@ -147,8 +147,8 @@ func TestALostSessionIsReplaced(t *testing.T) {
 	t.Parallel()
 	f := newFakes(t, 1)
 	f.elect(0)
-	var lost atomic.Int64
-	c := f.dial(t, func(cfg *Config) { cfg.OnLost = func() { lost.Add(1) } })
+	var expired atomic.Int64
+	c := f.dial(t, func(cfg *Config) { cfg.OnExpired = func() { expired.Add(1) } })
 	if err := c.Do(t.Context(), ashlar.Cred{}, remove(), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -162,8 +162,8 @@ func TestALostSessionIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-gone
-	if lost.Load() != 1 || c.Session() != 102 {
-		t.Errorf("lost %d times, session %d", lost.Load(), c.Session())
+	if expired.Load() != 1 || c.Session() != 102 {
+		t.Errorf("lost %d times, session %d", expired.Load(), c.Session())
 	}
 }
 
@@ -305,10 +305,10 @@ func TestUnansweredOperationsAreBounded(t *testing.T) {
 	if err := c.Do(ctx, ashlar.Cred{}, remove(), nil); !errors.Is(err, ashlar.Timeout) {
 		t.Errorf("%v", err)
 	}
-	s.operations.Settle(2) // not the lowest: no room yet
+	s.operations.Finish(2) // not the lowest: no space yet
 	done := make(chan error, 1)
 	go func() { done <- c.Do(t.Context(), ashlar.Cred{}, remove(), nil) }()
-	s.operations.Settle(1)
+	s.operations.Finish(1)
 	if err := <-done; err != nil {
 		t.Error(err)
 	}

@@ -24,7 +24,7 @@ type operation struct {
 // repeated. What the masters cannot do now is tried until ctx ends. Errors
 // are the operation's own result, or Timeout or Canceled when ctx ended, in
 // which case a change may or may not have taken effect, or OutcomeUnknown
-// when the session was lost while it was under way; of a change that outlives its
+// when the session had expired while it was under way; of a change that outlives its
 // session (wire.Outlives) it is found out then, and it is made if it was not.
 func (c *Conn) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
 	return c.doIn(ctx, 0, cred, body, reply)
@@ -51,7 +51,7 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 	m := &wire.Operation{Cred: cred, Leases: c.cfg.Leases != nil, S3Client: s3ClientOf(ctx), Body: body}
 	defer func() {
 		s := o.s
-		if o.settle(); err != nil && ctx.Err() != nil && o.maybe && s != nil {
+		if o.finish(); err != nil && ctx.Err() != nil && o.maybe && s != nil {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			s.abandonedIn = max(s.abandonedIn, m.Generation)
@@ -91,7 +91,7 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 		if wire.IsDelegated(err) && (!o.maybe || !o.changes) {
 			// No attempt has had an effect. A recall can take a minute, so the operation gives up its
 			// sequence number, which would hold up the session's window. NFS clients retry by themselves.
-			if o.settle(); ActingIn(ctx) != nil || !b.Wait(ctx, c.clock) {
+			if o.finish(); ActingIn(ctx) != nil || !b.Wait(ctx, c.clock) {
 				return endOf(ctx, err)
 			}
 			continue
@@ -140,7 +140,7 @@ func (o *operation) number(ctx context.Context, s *session) (bool, error) {
 			return false, ashlar.E("operation", ashlar.OutcomeUnknown, fmt.Sprintf("session %d", o.s.id),
 				errors.New("the session expired while the request was in progress"))
 		}
-		o.settle()
+		o.finish()
 	}
 	seq, err := s.operations.Begin(ctx)
 	if err != nil || seq == 0 {
@@ -150,7 +150,7 @@ func (o *operation) number(ctx context.Context, s *session) (bool, error) {
 	return true, nil
 }
 
-// find asks what became of o under a session that is lost, and takes in its answer
+// find asks what became of o under an expired session, and takes in its answer
 // if it was done.
 func (o *operation) find(ctx context.Context, reply wire.Message) (done bool, err error) {
 	var r wire.OutcomeReply
@@ -164,23 +164,23 @@ func (o *operation) find(ctx context.Context, reply wire.Message) (done bool, er
 	return true, wire.Decode(r.Result, reply)
 }
 
-// settle ends the sequence that o has.
-func (o *operation) settle() {
+// finish ends the sequence that o has.
+func (o *operation) finish() {
 	if o.s != nil {
-		o.s.operations.Settle(o.seq)
+		o.s.operations.Finish(o.seq)
 		o.s, o.seq = nil, 0
 	}
 }
 
 // again tells whether an attempt is to be repeated.
-func (o *operation) again(ctx context.Context, s *session, generation uint64, v *view, err error) bool {
+func (o *operation) again(ctx context.Context, s *session, helloNumber uint64, v *view, err error) bool {
 	c := o.c
 	switch {
 	case errors.Is(err, ashlar.NoSession):
-		// Refused without being looked at. Whether the session is lost or only
-		// this generation of the connection is too old, a hello tells.
+		// Refused without being looked at. Whether the session has expired or only
+		// the hello of this request is too old, a hello tells.
 		c.mu.Lock()
-		s.needHello = s.needHello || s.generation == generation
+		s.needHello = s.needHello || s.helloNumber == helloNumber
 		c.mu.Unlock()
 		c.kick()
 		return ctx.Err() == nil

@@ -38,7 +38,7 @@ type fakeMasters struct {
 
 	renewMs     uint32
 	nextSession ashlar.SessionID
-	sessions    map[ashlar.SessionID]uint64 // generation of the last hello, 0 for none
+	sessions    map[ashlar.SessionID]uint64 // number of the last hello, 0 for none
 	helloTerm   map[ashlar.SessionID]uint64
 	opens       []ashlar.Inode
 	results     map[opKey]bool

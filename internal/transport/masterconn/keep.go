@@ -9,7 +9,7 @@ import (
 )
 
 // keep renews the session, says hello to every new leader, and opens another
-// session when this one is lost.
+// session when this one expires.
 func (c *Conn) keep(ctx context.Context) {
 	defer close(c.ended)
 	c.mu.Lock()
@@ -93,7 +93,7 @@ func (c *Conn) step(ctx context.Context, renew bool) (*view, error) {
 		}
 		return v, nil
 	case errors.Is(err, ashlar.NoSession):
-		c.lose(s)
+		c.expire(s)
 		return v, c.open(ctx)
 	default:
 		c.leader.again(ctx, v, err)
@@ -113,6 +113,6 @@ func (c *Conn) refuse(why error) {
 		c.log.Error("the masters rejected this client", "err", why)
 	}
 	if s != nil {
-		c.lose(s)
+		c.expire(s)
 	}
 }

@@ -256,22 +256,22 @@ func (l *Leader) find(ctx context.Context) (*view, error) {
 	}
 }
 
-// told is a master's word on who leads.
-type told struct {
+// leaderHint is a master's reply about the leader.
+type leaderHint struct {
 	by    string
 	reply wire.FindLeaderReply
 	err   error
 }
 
 // ask asks every master at once. Exactly n answers arrive on the channel.
-func (l *Leader) ask(ctx context.Context, q *wire.FindLeader) (answers <-chan told, n int) {
+func (l *Leader) ask(ctx context.Context, q *wire.FindLeader) (answers <-chan leaderHint, n int) {
 	l.mu.Lock()
 	masters := slices.Clone(l.masters)
 	l.mu.Unlock()
-	ch := make(chan told, len(masters))
+	ch := make(chan leaderHint, len(masters))
 	for _, addr := range masters {
 		go func() {
-			a := told{by: addr}
+			a := leaderHint{by: addr}
 			m := *q
 			a.err = l.rpc.Call(ctx, addr, &m, &a.reply)
 			ch <- a
@@ -295,7 +295,7 @@ func (l *Leader) search(ctx context.Context) error {
 	}
 	var refusal, failure error
 	answered, shut := false, 0
-	var stale *told
+	var stale *leaderHint
 	for range n {
 		a := <-answers
 		if a.err != nil {
@@ -348,14 +348,14 @@ func (s shutOut) Unwrap() error { return s.error }
 
 // believable tells whether an answer is more than the memory of a leader that
 // just failed: it names another one, or comes from the leader itself.
-func (l *Leader) believable(a *told) bool {
+func (l *Leader) believable(a *leaderHint) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return a.reply.Leader != l.suspect || a.by == a.reply.Leader || a.reply.Term > l.term
 }
 
 // justFailed reports whether an answer names the leader and the term of the view that failed last.
-func (l *Leader) justFailed(a *told) bool {
+func (l *Leader) justFailed(a *leaderHint) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return a.reply.Leader == l.suspect && a.reply.Term <= l.term

@@ -12,7 +12,7 @@ import (
 func (c *Conn) watchLeases(ctx context.Context) {
 	b := newBackoff()
 	for ctx.Err() == nil {
-		id, lost, err := c.WaitSession(ctx)
+		id, expired, err := c.WaitSession(ctx)
 		if err != nil { // masters that refuse this process may take it again
 			b.Wait(ctx, c.clock)
 			continue
@@ -21,7 +21,7 @@ func (c *Conn) watchLeases(ctx context.Context) {
 		stop := make(chan struct{})
 		go func() {
 			select {
-			case <-lost:
+			case <-expired:
 				cancel()
 			case <-stop:
 			}
@@ -51,7 +51,7 @@ func (c *Conn) watchSession(ctx context.Context, id ashlar.SessionID) {
 	for ctx.Err() == nil {
 		var r wire.Recalls
 		if err := c.leader.Call(ctx, &wire.WatchRecalls{WatchLeases: wire.WatchLeases{Session: id, After: after}}, &r); err != nil {
-			// Whether the session is lost is for its renewal to find out.
+			// Whether the session has expired is for its renewal to find out.
 			c.kick()
 			if !b.Wait(ctx, c.clock) {
 				return

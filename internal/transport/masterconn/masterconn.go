@@ -1,15 +1,15 @@
 // Package masterconn is how everything but a master talks to the masters.
 // Leader finds and follows the leader and retries what is not a session's;
-// chunkservers use it. Witnesses announces a node's process to the masters, so that they
+// chunkservers use it. Liveness announces a node's process to the masters, so that they
 // can verify its death notice. Conn keeps a client session: it renews it, tells a new
 // leader what the session holds, numbers its operations so that each takes
 // effect once (I-3), and knows how long answers from caches may be given
 // (I-6). It does not know what an operation means.
 //
-// # When a session is lost
+// # When a session expires
 //
 // The masters say so (NoSession in answer to a renewal or hello; an operation
-// refused for that reason only makes Conn ask). OnLost is called, a new
+// refused for that reason only makes Conn ask). OnExpired is called, a new
 // session is opened, and operations go on under it: those that were certainly
 // never evaluated get a new sequence, the others end with OutcomeUnknown,
 // because an operation is never retried under another session. While the masters
@@ -22,7 +22,7 @@
 //	    Window.mu
 //	Leader.notifyMu
 //	    Leader.mu
-//	Witnesses.mu
+//	Liveness.mu
 //	    Leader.mu
 //
 // Nothing here survives a crash: a process that starts again is a new

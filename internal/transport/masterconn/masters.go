@@ -39,7 +39,7 @@ func (l *Leader) NotifyMasters(fn func(masters []string)) { l.onMasters = fn }
 
 // learn adds the masters that an answer names. The leader's own answer also replaces the addresses that were
 // learned before. Configured addresses always stay, because they may be DNS names that outlive any master.
-func (l *Leader) learn(a *told) {
+func (l *Leader) learn(a *leaderHint) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := &a.reply
@@ -82,7 +82,7 @@ func (l *Leader) notify() {
 }
 
 // notifyFirst makes the first call of onMasters, after a search has found the leader.
-func (l *Leader) notifyFirst(ctx context.Context, found *told) {
+func (l *Leader) notifyFirst(ctx context.Context, found *leaderHint) {
 	if l.onMasters == nil || l.searched.Swap(true) {
 		return
 	}
@@ -107,7 +107,7 @@ func (l *Leader) refreshIfDue(v *view) {
 func (l *Leader) refresh(ctx context.Context, leader string) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	a := told{by: leader}
+	a := leaderHint{by: leader}
 	if l.rpc.Call(ctx, leader, new(wire.FindLeader), &a.reply) == nil {
 		l.learn(&a)
 	}

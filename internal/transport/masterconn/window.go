@@ -11,30 +11,30 @@ import (
 // and knows the lowest that is unanswered (I-3, I-7). At most Size numbers are
 // unanswered at any time.
 type Window struct {
-	size uint64
-	lost <-chan struct{}
+	size    uint64
+	expired <-chan struct{}
 
-	mu      sync.Mutex
-	next    uint64          // to be given out
-	lowest  uint64          // every one below is settled
-	settled map[uint64]bool // those at or above lowest that are too
-	moved   chan struct{}   // closed when lowest rises; nil unless a caller has waited
+	mu       sync.Mutex
+	next     uint64          // to be given out
+	lowest   uint64          // every one below is finished
+	finished map[uint64]bool // those at or above lowest that are too
+	moved    chan struct{}   // closed when lowest rises; nil unless a caller has waited
 }
 
-// NewWindow returns a window of a session whose loss closes lost.
-func NewWindow(size uint64, lost <-chan struct{}) *Window {
-	return &Window{size: size, lost: lost, next: 1, lowest: 1, settled: map[uint64]bool{}}
+// NewWindow returns a window of a session whose expiry closes expired.
+func NewWindow(size uint64, expired <-chan struct{}) *Window {
+	return &Window{size: size, expired: expired, next: 1, lowest: 1, finished: map[uint64]bool{}}
 }
 
 // Begin gives out a number, waiting while too many are unanswered. It returns
-// 0 and no error if the session is lost meanwhile.
+// 0 and no error if the session has expired meanwhile.
 func (w *Window) Begin(ctx context.Context) (uint64, error) { return w.BeginAfter(ctx, 0) }
 
-// BeginAfter is Begin, but also waits until all numbers up to settled are settled.
-func (w *Window) BeginAfter(ctx context.Context, settled uint64) (uint64, error) {
+// BeginAfter is Begin, but also waits until all numbers up to finished are finished.
+func (w *Window) BeginAfter(ctx context.Context, finished uint64) (uint64, error) {
 	for {
 		w.mu.Lock()
-		if w.next-w.lowest < w.size && w.lowest > settled {
+		if w.next-w.lowest < w.size && w.lowest > finished {
 			seq := w.next
 			w.next++
 			w.mu.Unlock()
@@ -47,7 +47,7 @@ func (w *Window) BeginAfter(ctx context.Context, settled uint64) (uint64, error)
 		w.mu.Unlock()
 		select {
 		case <-moved:
-		case <-w.lost:
+		case <-w.expired:
 			return 0, nil
 		case <-ctx.Done():
 			return 0, endOf(ctx, ashlar.E("session", ashlar.Overloaded, "", nil))
@@ -55,17 +55,17 @@ func (w *Window) BeginAfter(ctx context.Context, settled uint64) (uint64, error)
 	}
 }
 
-// Settle notes that a number is answered, or will not be asked for again.
+// Finish notes that a number is answered, or will not be asked for again.
 // From then on servers may be told to refuse it for good.
-func (w *Window) Settle(seq uint64) {
+func (w *Window) Finish(seq uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if seq != w.lowest {
-		w.settled[seq] = true
+		w.finished[seq] = true
 		return
 	}
-	for w.lowest++; w.settled[w.lowest]; w.lowest++ {
-		delete(w.settled, w.lowest)
+	for w.lowest++; w.finished[w.lowest]; w.lowest++ {
+		delete(w.finished, w.lowest)
 	}
 	if w.moved != nil {
 		close(w.moved)

@@ -213,7 +213,9 @@ func (c *ServerConn) readRequest() error {
 		r.frameGone()
 		return err
 	}
-	if r.Msg = wire.New(h.kind); r.Msg == nil || c.server.handler(h.kind) == nil {
+	if r.Msg = wire.New(h.kind); r.Msg == nil {
+		err = wire.UnknownKind(h.kind)
+	} else if c.server.handler(h.kind) == nil {
 		err = ashlar.E("request", ashlar.Unsupported, fmt.Sprintf("kind %d", h.kind), nil)
 	} else {
 		err = wire.Decode(body, r.Msg)

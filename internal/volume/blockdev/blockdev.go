@@ -139,7 +139,7 @@ func (d *Device) Resized(size uint64) { d.size.Store(size) }
 // BlockSize returns the size of a logical block in bytes.
 func (d *Device) BlockSize() uint32 { return d.o.BlockSize }
 
-// End ends the ownership, because the session that had it is lost: whatever is
+// End ends the ownership, because the session that had it has expired: whatever is
 // under way fails and nothing is sent any more. It does not wait.
 func (d *Device) End() { d.end(errEnded) }
 

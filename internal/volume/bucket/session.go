@@ -22,10 +22,10 @@ const (
 
 // Session is one session with the masters. Nothing that begins in it takes effect in a later one.
 type Session struct {
-	store *Store
-	id    ashlar.SessionID
-	lost  <-chan struct{}
-	ctx   context.Context // ends with the session
+	store   *Store
+	id      ashlar.SessionID
+	expired <-chan struct{}
+	ctx     context.Context // ends with the session
 
 	mu        sync.Mutex
 	open      map[ashlar.Inode]int // references to each file; 0 until the masters are told
@@ -36,16 +36,16 @@ type Session struct {
 	severalPools map[string]bool
 }
 
-func newSession(store *Store, id ashlar.SessionID, lost <-chan struct{}) *Session {
+func newSession(store *Store, id ashlar.SessionID, expired <-chan struct{}) *Session {
 	ctx, cancel := context.WithCancel(store.ctx)
-	s := &Session{store: store, id: id, lost: lost, ctx: ctx, open: map[ashlar.Inode]int{}, spares: map[spareKey]*spares{}, severalPools: map[string]bool{}}
+	s := &Session{store: store, id: id, expired: expired, ctx: ctx, open: map[ashlar.Inode]int{}, spares: map[spareKey]*spares{}, severalPools: map[string]bool{}}
 	go func() {
 		defer cancel()
 		ticker := store.conf.Clock.NewTicker(sweepInterval)
 		defer ticker.Stop()
 		for {
 			select {
-			case <-lost:
+			case <-expired:
 				return
 			case <-ctx.Done():
 				return
@@ -75,7 +75,7 @@ var internal = ashlar.Cred{Checked: true}
 
 func (s *Session) opens() []ashlar.Inode {
 	select {
-	case <-s.lost:
+	case <-s.expired:
 		return nil
 	default:
 	}

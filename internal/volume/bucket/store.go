@@ -101,14 +101,14 @@ func (s *Store) Route() adminconn.Route { return adminconn.InSession(s.conf.RPC,
 
 // Session returns the current session. It waits while an expired session is being replaced.
 func (s *Store) Session(ctx context.Context) (*Session, error) {
-	id, lost, err := s.conn.WaitSession(ctx)
+	id, expired, err := s.conn.WaitSession(ctx)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.session == nil || s.session.id < id {
-		s.session = newSession(s, id, lost)
+		s.session = newSession(s, id, expired)
 	}
 	return s.session, nil
 }

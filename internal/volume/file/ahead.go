@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -44,12 +44,12 @@ type early struct {
 // a new version. It has not been away since if it is the same: a leased is never leased
 // again.
 type seen struct {
-	lease           *names.Lease
+	lease           *metacache.Lease
 	version, writes uint64
 }
 
 // seen is the present state, under a lease that is in use.
-func (i *inode) seen(x *names.Lease) (s seen, size uint64) {
+func (i *inode) seen(x *metacache.Lease) (s seen, size uint64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return seen{x, i.known.attr.Version, i.unsaved.seq}, i.size()
@@ -117,7 +117,7 @@ func (h *Handle) fromAhead(ctx context.Context, p []byte, off uint64) (n int, ok
 
 // goAhead begins to read what a stream will ask for after off, and returns what was
 // read ahead there, nil if nothing was. The lease x must be in use.
-func (h *Handle) goAhead(x *names.Lease, off uint64, n int64) (have *early) {
+func (h *Handle) goAhead(x *metacache.Lease, off uint64, n int64) (have *early) {
 	i, fs, s := h.i, h.i.fs, &h.stream
 	now, size := i.seen(x)
 	s.mu.Lock()

@@ -103,7 +103,7 @@ func TestWhatWasReadAheadUnderAnotherLeaseIsNotUsed(t *testing.T) {
 	if err := other.Flush(ctx); !errors.Is(err, ashlar.Timeout) {
 		t.Fatal(err)
 	}
-	away.Lose()
+	away.Expire()
 	if got := read(open(t, one, "a", file.Read), 10); got != 2 {
 		t.Fatalf("who opens the file reads %d, want 2", got)
 	}

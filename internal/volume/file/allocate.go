@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -47,7 +47,7 @@ func (h *Handle) allocate(ctx context.Context, off, n uint64, keep bool) error {
 	return t.within(ctx, func(ctx context.Context) error { return h.i.changedTo(ctx, t, off+n, keep) })
 }
 
-// Zero makes [off, off+n) zeros and gives its room back. The file grows to
+// Zero makes [off, off+n) zeros and gives its space back. The file grows to
 // hold the range unless keep is set.
 func (h *Handle) Zero(ctx context.Context, off, n uint64, keep bool) error {
 	return h.retrying(ctx, func() error { return h.zero(ctx, off, n, keep) })
@@ -110,7 +110,7 @@ func (h *Handle) changes(ctx context.Context, off, n uint64, keep bool) error {
 func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error) {
 	defer i.changingInPlace()()
 	var late lateWrite
-	var abandoned []names.Span // a retry must not skip these ranges as holes
+	var abandoned []metacache.Span // a retry must not skip these ranges as holes
 	err = i.withObject(ctx, off, n, false, func(ref *Ref) error {
 		overwrite := func(start, stop uint64) error {
 			if err := i.announce(ctx, ref, start); err != nil {
@@ -119,7 +119,7 @@ func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error)
 			found = true
 			return late.try(ctx, func() error {
 				err := i.fs.o.Data.Zero(ctx, ref, start, stop-start)
-				if w := (names.Span{Off: start, End: stop}); errors.Is(err, object.ErrAbandoned) && !slices.Contains(abandoned, w) {
+				if w := (metacache.Span{Off: start, End: stop}); errors.Is(err, object.ErrAbandoned) && !slices.Contains(abandoned, w) {
 					abandoned = append(abandoned, w)
 				}
 				return err
@@ -157,7 +157,7 @@ func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error)
 	return found, err
 }
 
-// changedInPlace notes that data in the object was changed otherwise than by runs, once
+// changedInPlace notes that data in the object was changed otherwise than by writebacks, once
 // that is over: no Sync that began before covers it. One that failed may have changed
 // something, too.
 func (i *inode) changedInPlace() {
@@ -175,7 +175,7 @@ func (i *inode) changedTo(ctx context.Context, t *term, end uint64, keep bool) e
 	i.mu.Lock()
 	if !i.continues(t) {
 		i.mu.Unlock()
-		return names.ErrSessionLost
+		return metacache.ErrSessionExpired
 	}
 	i.unsaved.wrote(end, i.stamp())
 	i.unsaved.there, i.unsaved.flushed = max(i.unsaved.there, end), max(i.unsaved.flushed, end)
@@ -313,7 +313,7 @@ func (h *Handle) useBoth(ctx context.Context, src *Handle, mode wire.LeaseMode) 
 // through here. io must be held.
 func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64) (err error) {
 	defer i.changingInPlace()()
-	late := lateWrite{data: names.Span{Off: off, End: off + n}}
+	late := lateWrite{data: metacache.Span{Off: off, End: off + n}}
 	defer func() {
 		late.guard(i, err)
 		i.mu.Lock()

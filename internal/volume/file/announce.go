@@ -6,7 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -14,7 +14,7 @@ import (
 // Data reaches the object before the commit that reports it, and a client may die between the two.
 // So the first change of the object under an exclusive lease is announced: a commit without a size
 // raises the file's version and ctime beforehand. An unchanged version therefore proves that no
-// other client has changed the data. The recovery from a lost session relies on this (I-7).
+// other client has changed the data. The recovery from an expired session relies on this (I-7).
 
 // changeObject is withObject for a change of the data. The caller tracks the attempts of f in a lateWrite.
 func (i *inode) changeObject(ctx context.Context, off, n uint64, f func(*Ref) error) error {
@@ -28,7 +28,7 @@ func (i *inode) changeObject(ctx context.Context, off, n uint64, f func(*Ref) er
 
 // lateWrite tracks all attempts at one change of the data, including retries and fallbacks.
 type lateWrite struct {
-	data      names.Span // the range in which the change writes anything but zeros
+	data      metacache.Span // the range in which the change writes anything but zeros
 	abandoned bool
 }
 

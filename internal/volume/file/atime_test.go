@@ -8,7 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -47,7 +47,7 @@ func TestReadsAreToldLaterAndTogether(t *testing.T) {
 		if n := c.Count("Accessed"); n != 0 || atimeOf(t, c, inos[0]) == read[inos[0]] {
 			t.Fatalf("told at once, %d times", n)
 		}
-		time.Sleep(names.AccessDelay) //nolint:forbidigo // in the bubble
+		time.Sleep(metacache.AccessDelay) //nolint:forbidigo // in the bubble
 		synctest.Wait()
 		if n := c.Count("Accessed"); n != 2 {
 			t.Fatalf("%d messages, want 2", n)
@@ -76,7 +76,7 @@ func TestAReadTakesNoAccessTimeBackThatWasSetSince(t *testing.T) {
 		fs.Accessed(&a)
 		_, err = other.SetAttr(ctx, root, &wire.SetAttr{Inode: ino, Valid: wire.SetAtime, Atime: 5})
 		ok(t, err)
-		time.Sleep(2 * names.AccessDelay) //nolint:forbidigo // in the bubble
+		time.Sleep(2 * metacache.AccessDelay) //nolint:forbidigo // in the bubble
 		synctest.Wait()
 		if at := atimeOf(t, c, ino); at != 5 {
 			t.Fatalf("set to 5, is %d", at)

@@ -43,7 +43,7 @@ func BenchmarkUnderLeases(b *testing.B) {
 	} {
 		b.Run(x.name, func(b *testing.B) {
 			c := filetest.New()
-			fs, cl := journaling(b, c)
+			fs, cl := buffering(b, c)
 			var sending sync.Mutex // held while it is measured what the changes cost here
 			cl.SetFault(func(op string) error {
 				if op == "Journal" {
@@ -98,7 +98,7 @@ func BenchmarkUnderLeases(b *testing.B) {
 
 // BenchmarkOpenFile opens, reads, writes and closes a file that is leased to this client.
 func BenchmarkOpenFile(b *testing.B) {
-	fs, _ := journaling(b, filetest.New())
+	fs, _ := buffering(b, filetest.New())
 	h, _, err := fs.Create(ctx, root, &wire.Make{Parent: fs.Root(), Name: "f", Mode: 0o644}, file.Write)
 	ok(b, err)
 	p := make([]byte, 4096)

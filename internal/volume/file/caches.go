@@ -9,7 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -57,7 +57,7 @@ func (h *Handle) DroppedSince(before uint64) bool {
 // IsFilling reports whether a cache above is reading any of n bytes at off into its pages. A read
 // that still waits for the lease does not count.
 func (h *Handle) IsFilling(off, n uint64) bool {
-	return h.i.caches.reads.touch(names.Span{Off: off, End: off + n})
+	return h.i.caches.reads.touch(metacache.Span{Off: off, End: off + n})
 }
 
 // PinLease gets the exclusive lease for a write of n bytes at off, and keeps it until unpin is called.
@@ -78,16 +78,16 @@ func (h *Handle) PinLease(ctx context.Context, off, n uint64) (unpin func(), err
 // lease.
 type reads struct {
 	mu    sync.Mutex
-	parts []names.Span
+	parts []metacache.Span
 }
 
-func (r *reads) begin(s names.Span) {
+func (r *reads) begin(s metacache.Span) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.parts = append(r.parts, s)
 }
 
-func (r *reads) end(s names.Span) {
+func (r *reads) end(s metacache.Span) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := len(r.parts) - 1
@@ -96,8 +96,8 @@ func (r *reads) end(s names.Span) {
 }
 
 // touch tells whether some of s is being read.
-func (r *reads) touch(s names.Span) bool {
+func (r *reads) touch(s metacache.Span) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.parts, func(o names.Span) bool { return o.Off < s.End && s.Off < o.End })
+	return slices.ContainsFunc(r.parts, func(o metacache.Span) bool { return o.Off < s.End && s.Off < o.End })
 }

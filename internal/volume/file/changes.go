@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -48,7 +48,7 @@ func (fs *FS) SetAttr(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (a
 		}
 	}
 	if i != nil {
-		if done, err := fs.setBehind(ctx, i, m); done || err != nil {
+		if done, err := fs.bufferTimes(ctx, i, m); done || err != nil {
 			return i.view(), err
 		}
 		if fs.keepSize(&cred, i, m) {
@@ -96,7 +96,7 @@ func (fs *FS) Make(ctx context.Context, cred ashlar.Cred, m *wire.Make) (ashlar.
 		return e.Attr, nil
 	}
 	var a ashlar.Attr
-	err := fs.patient(ctx, func() (err error) { a, err = fs.DoEntry(ctx, cred, m); return err })
+	err := fs.retryAfterRemoval(ctx, func() (err error) { a, err = fs.DoEntry(ctx, cred, m); return err })
 	if err == nil {
 		fs.SawTime(a.Ctime)
 	}
@@ -107,9 +107,9 @@ func (fs *FS) Make(ctx context.Context, cred ashlar.Cred, m *wire.Make) (ashlar.
 func (fs *FS) Remove(ctx context.Context, cred ashlar.Cred, parent ashlar.Inode, name string, dir bool) (ashlar.Attr, error) {
 	a, err := fs.Tree.Remove(ctx, cred, parent, name, dir)
 	if err == nil && a.Nlink == 0 {
-		fs.rooms.gone()
+		fs.headrooms.gone()
 		fs.unsynced.drop(a.Inode)
-		_ = fs.files.tell(a.Inode) // nobody will open it
+		_ = fs.files.takeError(a.Inode) // nobody will open it
 	}
 	return a, err
 }
@@ -121,19 +121,19 @@ func (fs *FS) Rename(ctx context.Context, cred ashlar.Cred, m *wire.Rename) (mov
 			return a, gone, nil
 		}
 	}
-	if err := fs.settle(ctx, cred, m.OldParent, m.OldName); err != nil {
+	if err := fs.flushBeforeReplace(ctx, cred, m.OldParent, m.OldName); err != nil {
 		return moved, gone, err
 	}
 	if m.Flags&wire.RenameExchange != 0 {
-		if err := fs.settle(ctx, cred, m.NewParent, m.NewName); err != nil {
+		if err := fs.flushBeforeReplace(ctx, cred, m.NewParent, m.NewName); err != nil {
 			return moved, gone, err
 		}
 	}
 	moved, gone, err = fs.renameAfterSync(ctx, cred, m)
 	if gone.Inode != 0 {
 		fs.unsynced.drop(gone.Inode)
-		fs.rooms.gone()
-		_ = fs.files.tell(gone.Inode) // it cannot be opened again
+		fs.headrooms.gone()
+		_ = fs.files.takeError(gone.Inode) // it cannot be opened again
 	}
 	return moved, gone, err
 }
@@ -143,7 +143,7 @@ func (fs *FS) SetXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode, 
 	if len(value) > ashlar.XattrValueMax {
 		return ashlar.E("setxattr", ashlar.TooBig, name, nil)
 	}
-	if i := fs.files.state(ino); i != nil && name == names.Capability {
+	if i := fs.files.state(ino); i != nil && name == metacache.Capability {
 		// A commit removes the capabilities, so the earlier writes must be committed first.
 		i.notBare()
 		if err := i.flush(ctx, false); err != nil {

@@ -20,14 +20,14 @@ func (fs *FS) prepareChown(ctx context.Context, cred *ashlar.Cred, i *inode, m *
 			return true, nil
 		}
 	}
-	byOwner, recent := fs.rooms.countsOwners()
+	byOwner, recent := fs.headrooms.countsOwners()
 	if !recent && cred.UID != 0 && cred.Checked && fs.o.WriteBehind {
-		r, err := fs.QuotaRoom(ctx, fs.Root())
+		r, err := fs.QuotaHeadroom(ctx, fs.Root())
 		if err != nil {
 			return false, err
 		}
 		byOwner = r.ByOwner
-		fs.rooms.setByOwner(byOwner)
+		fs.headrooms.setByOwner(byOwner)
 	}
 	if !byOwner {
 		return true, nil

@@ -57,7 +57,7 @@ func (fs *FS) clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone, e *wir
 // replaced returns the file whose data a clone takes the place of, if there is one.
 // It must not be open here.
 func (fs *FS) replaced(ctx context.Context, cred ashlar.Cred, m *wire.Clone) (ashlar.Attr, error) {
-	if err := fs.settle(ctx, cred, m.Parent, m.Name); err != nil && !errors.Is(err, ashlar.NotExist) {
+	if err := fs.flushBeforeReplace(ctx, cred, m.Parent, m.Name); err != nil && !errors.Is(err, ashlar.NotExist) {
 		return ashlar.Attr{}, err
 	}
 	a, err := fs.Lookup(ctx, cred, m.Parent, m.Name)

@@ -66,7 +66,7 @@ func yield() {
 func TestAChangeDuringARenameByTheLeaderIsNotLost(t *testing.T) {
 	for _, name := range []string{"cached", "not cached"} {
 		c := filetest.New()
-		fs, client := newBehind(c)
+		fs, client := newWriteBehind(c)
 		other, _ := newFS(c)
 		dir, err := fs.Make(ctx, root, &wire.Make{Parent: filetest.Root, Name: "old", Type: ashlar.TypeDir, Mode: 0o755})
 		ok(t, err)

@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -116,7 +116,7 @@ func TestNamesLookedUpOneByOneAreAskedForTogether(t *testing.T) {
 	// What another is writing is not waited for, and known as it is when it is asked for.
 	h := create(t, other, "written")
 	ok(t, h.WriteAt(ctx, []byte("data"), 0))
-	for k := range 2 * names.LookAheadAfter {
+	for k := range 2 * metacache.LookAheadAfter {
 		_, _ = fs.Lookup(ctx, checked, fs.Root(), fmt.Sprint("missing", k))
 	}
 	if c.Count("Commit") != 0 {

@@ -127,8 +127,8 @@ func (f *fileLocks) conflict(l *wire.Lock) (in wire.Lock, found bool) {
 	return in, found
 }
 
-// set sets a lock as the masters do (internal/master/meta/lock). room is false if the table is full.
-func (f *fileLocks) set(l *wire.Lock, now int64) (granted, room bool) {
+// set sets a lock as the masters do (internal/master/meta/lock). fits is false if the table is full.
+func (f *fileLocks) set(l *wire.Lock, now int64) (granted, fits bool) {
 	o := locker{l.Class, l.Owner}
 	if l.Type != wire.Unlocked {
 		if _, found := f.conflict(l); found {

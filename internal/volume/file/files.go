@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -15,8 +15,8 @@ type files struct {
 	fs *FS
 	mu sync.Mutex
 	m  map[ashlar.Inode]*inode
-	// untold is errors of files that are not open, which nobody was told.
-	untold map[ashlar.Inode]error
+	// unreported is errors of files that are not open, which nobody was told.
+	unreported map[ashlar.Inode]error
 }
 
 // all returns the state of every open inode.
@@ -142,7 +142,7 @@ func (t *files) Dropped(ino ashlar.Inode) {
 }
 
 func (t *files) ReturnLocks(ino ashlar.Inode) {
-	t.fs.grants.giveBack(t.fs.work.Base, ino, names.ContendedFor)
+	t.fs.grants.giveBack(t.fs.work.Base, ino, metacache.ContendedFor)
 }
 
 func (t *files) Left(ino ashlar.Inode) {
@@ -169,7 +169,7 @@ func (t *files) WriteOut(ino ashlar.Inode) {
 			cancel()
 			return
 		}
-		cancel() // runs in flight end in their own time
+		cancel() // writebacks in flight end in their own time
 	}
 }
 
@@ -186,43 +186,43 @@ func (i *inode) abandon(err error) {
 	i.fs.o.Logger.Error("write lost: cannot commit the new file size, and other clients are waiting for the file", "inode", i.id, "err", err)
 	i.fail(err)
 	i.stored.bounded = false
-	if i.runs.left == 0 && i.dirty.bytes == 0 {
+	if i.writebacks.left == 0 && i.dirty.bytes == 0 {
 		i.unsaved.forget()
 	}
 }
 
-// keepUntold remembers the error of a file whose last handle goes. files.mu must be
+// keepUnreported remembers the error of a file whose last handle goes. files.mu must be
 // held.
-func (t *files) keepUntold(i *inode) {
+func (t *files) keepUnreported(i *inode) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.failed.untold {
-		t.untold[i.id] = i.failed.last
+	if i.failed.unreported {
+		t.unreported[i.id] = i.failed.last
 	}
 }
 
-// untoldErrors returns how many closed files have an unreported error.
-func (t *files) untoldErrors() int {
+// unreportedErrors returns how many closed files have an unreported error.
+func (t *files) unreportedErrors() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.untold)
+	return len(t.unreported)
 }
 
 // mayOpen refuses to open a file for writing while the table of unreported errors is full.
 func (t *files) mayOpen(flags Flags) error {
-	if flags&Write == 0 || t.untoldErrors() < untoldLimit {
+	if flags&Write == 0 || t.unreportedErrors() < unreportedLimit {
 		return nil
 	}
 	err := fmt.Errorf("writing failed for %d files after they were closed, and no program has received those errors yet; read or remove the files listed in the"+
-		" client's log, or mount the volume again", untoldLimit)
+		" client's log, or mount the volume again", unreportedLimit)
 	return ashlar.E("open", ashlar.IO, "", err)
 }
 
-// tell returns, once, the error of a file that is not open.
-func (t *files) tell(ino ashlar.Inode) error {
+// takeError returns, once, the error of a file that is not open.
+func (t *files) takeError(ino ashlar.Inode) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	err := t.untold[ino]
-	delete(t.untold, ino)
+	err := t.unreported[ino]
+	delete(t.unreported, ino)
 	return err
 }

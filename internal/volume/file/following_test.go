@@ -235,7 +235,7 @@ func TestWhatWasReadAheadIsForgottenWhenTheFileChanges(t *testing.T) {
 			ok(t, err)
 		}, func(b []byte) []byte { return b }},
 		{"written after the reader's session was lost", func(t *testing.T, s *shelf, fs *file.FS) {
-			s.client.Lose()
+			s.client.Expire()
 			write(t, fs, 0, "new")
 		}, func(b []byte) []byte { copy(b[100:], "new"); return b }},
 	} {

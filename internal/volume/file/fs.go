@@ -14,23 +14,23 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/fair"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Limits.
 const (
-	// PieceSize is the most data in one run; runs do not cross multiples of it.
+	// PieceSize is the most data in one writeback; writebacks do not cross multiples of it.
 	PieceSize = 1 << 20
 	// FileDirtyMax and DirtyMax bound data not yet written, of a file and of an
 	// FS, in bytes; writers wait beyond.
 	FileDirtyMax = 16 << 20
 	DirtyMax     = 64 << 20
-	// FileRunsMax and FileFlightMax bound what of one file is in flight: runs,
+	// FileWritebacksMax and FileFlightMax bound what of one file is in flight: writebacks,
 	// and bytes.
-	FileRunsMax   = 96
-	FileFlightMax = 12 << 20
+	FileWritebacksMax = 96
+	FileFlightMax     = 12 << 20
 	// FlushAge is how long data stays dirty when nothing else flushes it.
 	FlushAge = time.Second
 	// ReleaseDelay and ReleaseBatch bound how long, and how many, closed files
@@ -46,12 +46,12 @@ const (
 
 // Data reads and writes objects. object.Store is one.
 type Data interface {
-	names.Reader
+	metacache.Reader
 	WriteAt(ctx context.Context, ref *Ref, p []byte, off uint64, flags uint32) error
 	Sync(ctx context.Context, ref *Ref, size uint64) error
 	// SyncWritten is Sync for only the writes that ref.Unsynced tracks.
 	SyncWritten(ctx context.Context, ref *Ref) error
-	// Zero makes [off, off+n) zeros and gives their room back.
+	// Zero makes [off, off+n) zeros and gives their space back.
 	Zero(ctx context.Context, ref *Ref, off, n uint64) error
 	// Seek finds data, or a hole, in [off, size); size if there is none.
 	Seek(ctx context.Context, ref *Ref, off, size uint64, hole bool) (uint64, error)
@@ -93,18 +93,18 @@ type Options struct {
 
 // FS is one client's view of a volume.
 type FS struct {
-	*names.Tree
-	o      Options
-	work   *background.Work
-	term   atomic.Pointer[term] // of the present session, or the next
-	losing sync.Mutex           // held while a session is lost, and while a suspension ends
-	dirty  *semaphore.Weighted  // DirtyMax
-	early  atomic.Int64         // bytes of reads made ahead
-	files  files
-	behind behind
-	rooms  rooms
-	grants grants
-	spool  *spool.Spool // nil unless UseSpool was called
+	*metacache.Tree
+	o           Options
+	work        *background.Work
+	term        atomic.Pointer[term] // of the present session, or the next
+	expiring    sync.Mutex           // held while a session has expired, and while a suspension ends
+	dirty       *semaphore.Weighted  // DirtyMax
+	early       atomic.Int64         // bytes of reads made ahead
+	files       files
+	writeBehind writeBehind
+	headrooms   headrooms
+	grants      grants
+	spool       *spool.Spool // nil unless UseSpool was called
 
 	clientBuffers *fair.Pool[ashlar.SessionID] // replaces dirty for the clients of a gateway
 
@@ -131,19 +131,19 @@ func New(o Options) *FS {
 	o.WriteBehind = o.WriteBehind && !o.Rights.Squash && !o.Rights.ReadOnly // it would be refused afterwards
 	o.UnsyncedMax = cmp.Or(o.UnsyncedMax, UnsyncedMax)
 	fs := &FS{o: o, work: background.New(o.Clock, o.Timeout), dirty: semaphore.NewWeighted(DirtyMax), clientBuffers: newClientBuffers()}
-	fs.files = files{fs: fs, m: map[ashlar.Inode]*inode{}, untold: map[ashlar.Inode]error{}}
+	fs.files = files{fs: fs, m: map[ashlar.Inode]*inode{}, unreported: map[ashlar.Inode]error{}}
 	fs.releases = releases{fs: fs, telling: map[ashlar.Inode]chan struct{}{}}
-	fs.behind.fs, fs.grants.fs, fs.truncations.fs = fs, fs, fs
+	fs.writeBehind.fs, fs.grants.fs, fs.truncations.fs = fs, fs, fs
 	fs.unsynced = unsyncedFiles{fs: fs, m: map[ashlar.Inode]*unsyncedFile{}, lost: map[ashlar.Inode]error{}}
 	fs.nextTerm()
-	t := names.Options{
+	t := metacache.Options{
 		Meta: o.Meta, Data: o.Data, Files: &fs.files, Work: fs.work, Volume: o.Volume, Clock: o.Clock, Logger: o.Logger,
 		Lease: o.Lease, WriteBehind: o.WriteBehind, SyncNames: o.SyncNames,
 	}
 	if o.Drop != nil {
 		t.Drop = fs.dropCached
 	}
-	fs.Tree = names.New(t)
+	fs.Tree = metacache.New(t)
 	fs.o.Meta = fs.Ordered()
 	return fs
 }
@@ -194,7 +194,7 @@ func (fs *FS) Close(ctx context.Context) error {
 	}
 	fs.files.mu.Unlock()
 	fs.releases.send(ctx)
-	fs.TellAccessed(ctx)
+	fs.ReportAccessTimes(ctx)
 	fs.work.End()
 	return err
 }

@@ -97,7 +97,7 @@ func TestAnFsyncCoversWhatALostClientWrote(t *testing.T) {
 	if err := other.Flush(ctx); !errors.Is(err, ashlar.Timeout) {
 		t.Fatal(err)
 	}
-	away.Lose()
+	away.Expire()
 	if got := contents(t, h); string(got) != "other" {
 		t.Fatalf("read %q", got)
 	}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -31,8 +31,8 @@ type grants struct {
 	fs    *FS
 	mu    sync.Mutex // guards what follows
 	files map[ashlar.Inode]*fileLocks
-	// losses counts lost sessions.
-	losses uint64
+	// expiries counts expired sessions.
+	expiries uint64
 	// session ends with the session that locks are waited for under; nil while nobody has
 	// waited.
 	session    context.Context
@@ -42,12 +42,12 @@ type grants struct {
 // set sets, changes or clears a lock, or says that somebody is in the way.
 func (g *grants) set(ctx context.Context, l *wire.Lock) (*wire.LockReply, error) {
 	r := new(wire.LockReply)
-	return r, g.answer(ctx, l, true, func(f *fileLocks) (room bool) {
+	return r, g.answer(ctx, l, true, func(f *fileLocks) (fits bool) {
 		if o := (locker{l.Class, l.Owner}); len(f.held[o]) > 0 && g.fs.Accepted() == 0 {
 			f.late = addLocker(f.late, o)
 		}
-		r.Granted, room = f.set(l, g.fs.Now())
-		return room
+		r.Granted, fits = f.set(l, g.fs.Now())
+		return fits
 	}, func(in ashlar.SessionID) (*wire.LockReply, error) {
 		return r, g.fs.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, &wire.SetLock{Lock: *l}, r)
 	})
@@ -94,12 +94,12 @@ func (g *grants) neverLocked(ino ashlar.Inode) bool {
 
 // answer has a request for a lock answered: by here, which tells whether it can be, or by the
 // masters. With fetch they are asked first to leave the file's locks to this client. there returns
-// the masters' reply if the request sets a lock. After a lost session the error is errAskAgain.
+// the masters' reply if the request sets a lock. After an expired session the error is errAskAgain.
 func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func(*fileLocks) bool,
 	there func(ashlar.SessionID) (*wire.LockReply, error),
 ) error {
 	g.mu.Lock()
-	losses, owner := g.losses, locker{l.Class, l.Owner}
+	expiries, owner := g.expiries, locker{l.Class, l.Owner}
 	g.mu.Unlock()
 	for {
 		g.mu.Lock()
@@ -111,23 +111,23 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func
 			wait = f.claim.decided
 			g.mu.Unlock()
 			return cmp.Or(g.fs.work.WaitAtMost(ctx, wait, -1), errAskAgain)
-		case g.losses != losses:
+		case g.expiries != expiries:
 			g.mu.Unlock()
 			return errAskAgain
 		case wait != nil:
 		case f.requests[owner] != nil && f.requests[owner].restoring:
 			wait = f.requests[owner].answered
 		case f.owed > 0 && l.Type != wire.Unlocked:
-			pause = names.LeasePause
+			pause = metacache.LeasePause
 		case f.here && l.Type != wire.Unlocked && g.fs.Accepted() == 0:
-			pause = names.LeasePause // it is renewed, or the session is lost
+			pause = metacache.LeasePause // it is renewed, or the session has expired
 		case f.here:
 			done := here(f)
 			g.mu.Unlock()
 			if done {
 				return nil
 			}
-			g.giveBack(g.fs.work.Base, l.Inode, names.ContendedFor)
+			g.giveBack(g.fs.work.Base, l.Inode, metacache.ContendedFor)
 			continue
 		case fetch && l.Type != wire.Unlocked && f.asked == 0 && g.mayHave(l.Inode, f):
 			wait = f.move()
@@ -140,15 +140,15 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func
 			r, err := there(in)
 			g.mu.Lock()
 			f.endRequest(owner)
-			lost := g.losses != losses
-			if !lost && err == nil && r != nil {
+			expired := g.expiries != expiries
+			if !expired && err == nil && r != nil {
 				f.record(in, l, r.Granted, g.fs.Now())
 			}
-			if !lost && !errors.Is(err, ashlar.NoSession) && !errors.Is(err, ashlar.OutcomeUnknown) {
+			if !expired && !errors.Is(err, ashlar.NoSession) && !errors.Is(err, ashlar.OutcomeUnknown) {
 				g.mu.Unlock()
 				return err
 			}
-			wait, pause = nil, names.LeasePause // to set a lock twice does no harm
+			wait, pause = nil, metacache.LeasePause // to set a lock twice does no harm
 		}
 		g.mu.Unlock()
 		if err := g.fs.work.WaitAtMost(ctx, wait, pause); err != nil {
@@ -197,7 +197,7 @@ func (g *grants) ask(in ashlar.SessionID, ino ashlar.Inode, f *fileLocks, move c
 		r.Granted = false
 	}
 	g.mu.Lock()
-	if f.moving != move { // the session was lost
+	if f.moving != move { // the session had expired
 		g.mu.Unlock()
 		return
 	}
@@ -205,11 +205,11 @@ func (g *grants) ask(in ashlar.SessionID, ino ashlar.Inode, f *fileLocks, move c
 	if f.endMove(); here {
 		f.delegate(in, r.Held)
 	} else {
-		f.notYet = g.fs.o.Clock.Now().Add(names.ContendedFor)
+		f.notYet = g.fs.o.Clock.Now().Add(metacache.ContendedFor)
 	}
 	g.mu.Unlock()
 	if here && !g.fs.Keeps(ino) { // others may have asked meanwhile
-		g.giveBack(g.fs.work.Base, ino, names.ContendedFor)
+		g.giveBack(g.fs.work.Base, ino, metacache.ContendedFor)
 	}
 }
 
@@ -243,7 +243,7 @@ func (g *grants) giveBack(ctx context.Context, ino ashlar.Inode, least time.Dura
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if f.moving != over { // the session was lost
+	if f.moving != over { // the session had expired
 		return
 	}
 	f.undelegate()
@@ -288,7 +288,7 @@ func (g *grants) granted() (inos []ashlar.Inode) {
 // giveBackAll returns the locks of many files.
 func (g *grants) giveBackAll(ctx context.Context, inos []ashlar.Inode) {
 	var all errgroup.Group
-	all.SetLimit(names.DropsMax)
+	all.SetLimit(metacache.DropsMax)
 	for _, ino := range inos {
 		all.Go(func() error {
 			g.giveBack(ctx, ino, 0)
@@ -366,7 +366,7 @@ func (g *grants) waitThere(ctx context.Context, in ashlar.SessionID, m *wire.Wai
 	return nil, err
 }
 
-// context ends when the present session is lost.
+// context ends when the present session has expired.
 func (g *grants) context() context.Context {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -70,7 +70,7 @@ func TestWhatWasWrittenUnderALockOutlivesTheClient(t *testing.T) {
 			ok(t, h.WriteAt(ctx, []byte(data), 0))
 			sets(t, h, give, true)
 		}
-		cl.Lose()
+		cl.Expire()
 		g := open(t, b, "f", rw)
 		got := make([]byte, 10)
 		n, err := g.ReadAt(ctx, got, 0)
@@ -149,7 +149,7 @@ func TestLocksGrantedHereGoWithTheSession(t *testing.T) {
 	sets(t, h, lockOf(1, wire.Exclusive, 0, wire.LockEnd), true)
 	sets(t, h, lockOf(1, wire.Exclusive, 0, 9), true)
 	var g *file.Handle
-	cl.LoseWhile(func() {
+	cl.ExpireWhile(func() {
 		g = open(t, b, "f", rw)
 		sets(t, g, lockOf(1, wire.Exclusive, 0, wire.LockEnd), true)
 	})
@@ -257,7 +257,7 @@ func TestRandomLocksOfSeveralClientsAgreeWithATableOfBytes(t *testing.T) {
 				all[who].Leases() // another leads
 			case 3:
 				_ = hs[who].Sync(ctx, false)
-				sessions[who].Lose()
+				sessions[who].Expire()
 				maps.DeleteFunc(m, func(k lockedByte, _ wire.LockType) bool { return k.client == who })
 				_ = hs[who].Close(ctx)
 				hs[who] = open(t, all[who], "f", rw)

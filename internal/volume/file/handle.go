@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -110,7 +110,7 @@ func (fs *FS) Create(ctx context.Context, cred ashlar.Cred, m *wire.Make, flags 
 	m.Type, m.Open = ashlar.TypeFile, true
 	e, here := fs.MakeHere(&cred, m)
 	if !here {
-		if err := fs.patient(ctx, func() error { return fs.Do(ctx, cred, m, &e) }); err != nil {
+		if err := fs.retryAfterRemoval(ctx, func() error { return fs.Do(ctx, cred, m, &e) }); err != nil {
 			return nil, false, err
 		}
 	}
@@ -140,7 +140,7 @@ func (fs *FS) handle(i *inode, flags Flags) *Handle {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.handles++
-	return &Handle{i: i, flags: flags, opened: i.failed.n, gen: i.known.attr.Gen, errs: i.failed.told()}
+	return &Handle{i: i, flags: flags, opened: i.failed.n, gen: i.known.attr.Gen, errs: i.failed.alreadyReported()}
 }
 
 // uncount removes the handle from inode.handles.
@@ -177,7 +177,7 @@ func (h *Handle) ReadPages(ctx context.Context, p []byte, off uint64) (n int, er
 	return h.readAt(ctx, p, d)
 }
 
-func (h *Handle) readAt(ctx context.Context, p []byte, d names.Demand) (n int, err error) {
+func (h *Handle) readAt(ctx context.Context, p []byte, d metacache.Demand) (n int, err error) {
 	if h.flags&Read == 0 {
 		return 0, ashlar.E("read", ashlar.Invalid, "", errors.New("the file is not open for reading"))
 	}
@@ -213,13 +213,13 @@ func (h *Handle) use(ctx context.Context, mode wire.LeaseMode, off, n uint64) (e
 	return h.i.use(ctx, h.demand(mode, off, n))
 }
 
-func (h *Handle) demand(mode wire.LeaseMode, off, n uint64) names.Demand {
-	return names.Demand{Mode: mode, Span: names.Span{Off: off, End: off + n}, Paged: n > 0 && h.flags&Direct == 0}
+func (h *Handle) demand(mode wire.LeaseMode, off, n uint64) metacache.Demand {
+	return metacache.Demand{Mode: mode, Span: metacache.Span{Off: off, End: off + n}, Paged: n > 0 && h.flags&Direct == 0}
 }
 
 // change is use for a change of data that is none of a cache above.
 func (h *Handle) change(ctx context.Context) (t *term, end func(), err error) {
-	if t, end, err = h.i.fs.useIn(ctx, h.i, names.Demand{Mode: wire.LeaseExclusive}); err != nil {
+	if t, end, err = h.i.fs.useIn(ctx, h.i, metacache.Demand{Mode: wire.LeaseExclusive}); err != nil {
 		return nil, nil, err
 	}
 	if err := h.usable(); err != nil { // it may have waited for the end of a suspension
@@ -260,7 +260,7 @@ func (h *Handle) writeAt(ctx context.Context, p []byte, off uint64) error {
 	if err := h.writable(off, len(p)); err != nil || len(p) == 0 {
 		return err
 	}
-	if err := h.hadRoom(ctx); err != nil {
+	if err := h.checkSpace(ctx); err != nil {
 		return err
 	}
 	t, end, err := h.i.fs.useIn(ctx, h.i, h.demand(wire.LeaseExclusive, off, uint64(len(p))))
@@ -271,10 +271,10 @@ func (h *Handle) writeAt(ctx context.Context, p []byte, off uint64) error {
 	return h.write(ctx, t, p, off)
 }
 
-// hadRoom fails if something that was written before had no room: whoever writes on is told
+// checkSpace fails if something that was written before had no space: whoever writes on is told
 // at once, as by NFS (fs/nfs/file.c, nfs_file_write), and not when all is written.
-func (h *Handle) hadRoom(ctx context.Context) error {
-	i, told := h.i, h.Told()
+func (h *Handle) checkSpace(ctx context.Context) error {
+	i, told := h.i, h.ReportedErrors()
 	i.mu.Lock()
 	full := i.unsaved.torn && i.failed.n != told && errors.Is(i.failed.last, ashlar.NoSpace)
 	i.mu.Unlock()
@@ -313,7 +313,7 @@ func (h *Handle) write(ctx context.Context, t *term, p []byte, off uint64) error
 
 // put is write while io is shared.
 func (h *Handle) put(ctx context.Context, t *term, p []byte, off uint64) error {
-	i, told := h.i, h.Told()
+	i, told := h.i, h.ReportedErrors()
 	i.mu.Lock()
 	errs := i.failed.n
 	i.unsaved.torn = i.unsaved.torn && told != errs
@@ -343,7 +343,7 @@ func (h *Handle) Append(ctx context.Context, p []byte, guess uint64) (uint64, er
 	if err := h.writable(0, len(p)); err != nil {
 		return 0, err
 	}
-	if err := h.hadRoom(ctx); err != nil {
+	if err := h.checkSpace(ctx); err != nil {
 		return 0, err
 	}
 	i := h.i
@@ -422,7 +422,7 @@ func (h *Handle) flush(ctx context.Context) (kept, err error) {
 	if err := h.i.patched(ctx); err != nil && !errors.Is(err, ashlar.Stale) {
 		return h.report(), err
 	}
-	if h.flags&Write != 0 && !h.i.later(ctx, h.flags) {
+	if h.flags&Write != 0 && !h.i.prepareWriteBehind(ctx, h.flags) {
 		err = h.i.writeOutAtClose(ctx)
 	}
 	return h.report(), err
@@ -433,7 +433,7 @@ func (h *Handle) flush(ctx context.Context) (kept, err error) {
 func (h *Handle) report() error {
 	err := h.takeError()
 	if fs := h.i.fs; err != nil && fs.o.Drop != nil {
-		_ = fs.work.WaitAtMost(context.Background(), fs.Dropping(h.i.id, names.Span{}), names.DropMax)
+		_ = fs.work.WaitAtMost(context.Background(), fs.Dropping(h.i.id, metacache.Span{}), metacache.DropMax)
 	}
 	return err
 }
@@ -446,7 +446,7 @@ func (h *Handle) takeError() error {
 	if h.errs == h.i.failed.n {
 		return nil
 	}
-	h.errs, h.i.failed.reported, h.i.failed.untold = h.i.failed.n, h.i.failed.n, false
+	h.errs, h.i.failed.reported, h.i.failed.unreported = h.i.failed.n, h.i.failed.n, false
 	return h.i.failed.last
 }
 
@@ -487,7 +487,7 @@ func (h *Handle) close(ctx context.Context, heard bool) error {
 	kept, err := h.flush(ctx)
 	if kept != nil && !heard {
 		h.i.mu.Lock()
-		h.i.failed.untold, h.i.failed.reported = true, h.i.failed.n-1
+		h.i.failed.unreported, h.i.failed.reported = true, h.i.failed.n-1
 		h.i.mu.Unlock()
 	}
 	err = cmp.Or(kept, err, h.usable())
@@ -496,15 +496,15 @@ func (h *Handle) close(ctx context.Context, heard bool) error {
 	}
 	h.uncount()
 	if h.flags&Write != 0 && h.i.pending() {
-		h.i.letGoLater(h.flags, h.Told())
+		h.i.letGoLater(h.flags, h.ReportedErrors())
 	} else {
 		h.i.letGo(h.flags)
 	}
 	return err
 }
 
-// Told returns how many failures of the inode it has reported.
-func (h *Handle) Told() uint64 {
+// ReportedErrors returns how many failures of the inode it has reported.
+func (h *Handle) ReportedErrors() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.errs
@@ -513,8 +513,8 @@ func (h *Handle) Told() uint64 {
 // PowerLosses counts the syncs of any file of the FS that have found writes lost in a power failure.
 func (h *Handle) PowerLosses() uint32 { return h.i.fs.powerLosses.Load() }
 
-// Settled tells whether closing the handle has nothing to wait for.
-func (h *Handle) Settled() bool {
+// ClosesAtOnce tells whether closing the handle has nothing to wait for.
+func (h *Handle) ClosesAtOnce() bool {
 	h.i.mu.Lock()
 	locked := len(h.i.lockers) > 0
 	h.i.mu.Unlock()
@@ -527,6 +527,6 @@ func (h *Handle) Settled() bool {
 	if !h.i.mayWait(h.flags) {
 		return false
 	}
-	ok, _ := h.i.setAside()
+	ok, _ := h.i.reserveSpace()
 	return ok
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -18,35 +18,35 @@ import (
 
 // inode is what all handles of an open file share.
 //
-// Local invariants, with mu held: extents do not overlap; runs that overlap
+// Local invariants, with mu held: extents do not overlap; writebacks that overlap
 // are started in the order they were made; dirty.bytes plus the bytes of
-// unfinished runs have been acquired from room and by takeBuffer.
+// unfinished writebacks have been acquired from dirtyLimit and by takeBuffer.
 type inode struct {
-	fs     *FS
-	id     ashlar.Inode
-	room   *semaphore.Weighted // FileDirtyMax
-	opens  opens               // guarded by files.mu
-	caches caches
-	charge charge
-	fatal  atomic.Uint64 // failed.n at the last failure that write handles report until they are closed
+	fs         *FS
+	id         ashlar.Inode
+	dirtyLimit *semaphore.Weighted // FileDirtyMax
+	opens      opens               // guarded by files.mu
+	caches     caches
+	charge     charge
+	fatal      atomic.Uint64 // failed.n at the last failure that write handles report until they are closed
 
 	appending sync.Mutex   // one Append at a time
 	io        sync.RWMutex // shared by writers, held by truncation
 	cloning   sync.RWMutex // shared by readers, held by a clone into the file
 	commitMu  sync.Mutex
 
-	mu       sync.Mutex // guards what follows
-	known    known
-	unsaved  unsaved
-	dirty    extents
-	runs     runs
-	stored   stored
-	patches  patches
-	failed   failed
-	recovery recovery
-	spooled  spooled
-	lockers  lockers
-	handles  int // open handles; unlike opens, it does not count background work
+	mu         sync.Mutex // guards what follows
+	known      known
+	unsaved    unsaved
+	dirty      extents
+	writebacks writebacks
+	stored     stored
+	patches    patches
+	failed     failed
+	recovery   recovery
+	spooled    spooled
+	lockers    lockers
+	handles    int // open handles; unlike opens, it does not count background work
 }
 
 // known is what the leader has told of a file. inode.mu guards it.
@@ -105,7 +105,7 @@ func coverage(o *wire.Object) uint64 {
 
 // stored is what is known of the data in the object. inode.mu guards it.
 type stored struct {
-	plain   uint64 // plain runs finished so far
+	plain   uint64 // plain writebacks finished so far
 	synced  uint64 // value of plain that a Sync has covered
 	whole   bool   // a Sync covered everything at some time, and no other client changed the file since
 	bounded bool   // nothing of it lies beyond the end of the file
@@ -117,16 +117,16 @@ type stored struct {
 
 // failed is what could not be written, and who was told. inode.mu guards it.
 type failed struct {
-	n      uint64 // failures so far
-	last   error
-	untold bool // nobody was told the last: handles opened from now on report it, too
+	n          uint64 // failures so far
+	last       error
+	unreported bool // nobody was told the last: handles opened from now on report it, too
 	// reported is the value of n when a failure last reached a caller. FS.Sync reports later ones.
 	reported uint64
 }
 
-// told returns how many a handle need not tell that is opened now.
-func (f *failed) told() uint64 {
-	if f.untold {
+// alreadyReported returns how many a handle need not tell that is opened now.
+func (f *failed) alreadyReported() uint64 {
+	if f.unreported {
 		return f.n - 1
 	}
 	return f.n
@@ -145,7 +145,7 @@ func (f *failed) takeUnreported() error {
 func (i *inode) pending() bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.unsaved.changed || i.runs.left > 0 || i.dirty.bytes > 0
+	return i.unsaved.changed || i.writebacks.left > 0 || i.dirty.bytes > 0
 }
 
 // merge takes in what the leader says of the inode. Answers may arrive out of
@@ -200,7 +200,7 @@ func (i *inode) wasCut() {
 		i.recovery.moved = true
 	}
 	i.unsaved.resetEnd()
-	for _, list := range i.runs.m {
+	for _, list := range i.writebacks.m {
 		for _, r := range list {
 			i.unsaved.end = max(i.unsaved.end, r.end())
 		}
@@ -225,7 +225,7 @@ func (i *inode) view() ashlar.Attr {
 func (i *inode) stamp() int64 {
 	a := i.known.attr
 	i.unsaved.show(&a)
-	return max(i.fs.Now(), a.Ctime+2) // leaves room for a provisional ctime
+	return max(i.fs.Now(), a.Ctime+2) // leaves space for a provisional ctime
 }
 
 // size is the file's size as seen here. mu must be held.
@@ -242,7 +242,7 @@ func (i *inode) fail(err error) {
 	i.failed.n, i.failed.last = i.failed.n+1, err
 	i.abandonSpooled()
 	if i.fs.o.Drop != nil {
-		i.fs.Dropping(i.id, names.Span{})
+		i.fs.Dropping(i.id, metacache.Span{})
 	}
 }
 
@@ -305,7 +305,7 @@ func (i *inode) withObject(ctx context.Context, off, n uint64, grow bool, f func
 // grow asks for a layout that covers [off, off+n).
 func (i *inode) grow(ctx context.Context, ref *Ref, off, n uint64) error {
 	if len(ref.Layout.Segments) == 0 {
-		if waited, err := i.fs.Settle(ctx, i.id); waited {
+		if waited, err := i.fs.FlushChanges(ctx, i.id); waited {
 			return err // it is known now where its data is
 		}
 	}

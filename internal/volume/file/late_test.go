@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -57,7 +57,7 @@ func TestAWriteUnderWayWhenTheSessionIsLostIsNotSentUnderTheNext(t *testing.T) {
 	ok(t, h.WriteAt(ctx, bytes.Repeat([]byte{1}, file.PieceSize), 0))
 	waitFor(t, "the write is under way", func() bool { return tries.Load() == 1 })
 	b, _ := newFS(c)
-	cl.LoseWhile(overwrite(t, b, "next"))
+	cl.ExpireWhile(overwrite(t, b, "next"))
 	close(gate)
 	if err := h.Sync(ctx, false); !errors.Is(err, ashlar.IO) {
 		t.Fatalf("got %v, want an I/O error", err)
@@ -144,7 +144,7 @@ func TestACommitUnderWayWhenTheSessionIsLostIsNotMadeInTheNext(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- h.Flush(ctx) }()
 	<-waits
-	cl.LoseWhile(overwrite(t, b, "next"))
+	cl.ExpireWhile(overwrite(t, b, "next"))
 	close(gate)
 	if err := <-done; !errors.Is(err, ashlar.IO) {
 		t.Errorf("got %v, want an I/O error", err)
@@ -183,7 +183,7 @@ func TestAChangeInProgressEndsWithItsSessionIfAnotherClientWrote(t *testing.T) {
 			if written {
 				want, meanwhile = []byte("next"), overwrite(t, b, "next")
 			}
-			cl.LoseWhile(meanwhile)
+			cl.ExpireWhile(meanwhile)
 			close(gate)
 			if err := <-done; written && !errors.Is(err, ashlar.IO) || !written && err != nil {
 				t.Errorf("%s, written %v: %v", name, written, err)
@@ -196,7 +196,7 @@ func TestAChangeInProgressEndsWithItsSessionIfAnotherClientWrote(t *testing.T) {
 }
 
 // While a read is under way the file is emptied, and written anew: here, or by somebody else
-// after the session was lost, so that nobody had it open any more. Its old layer is deleted,
+// after the session had expired, so that nobody had it open any more. Its old layer is deleted,
 // and shows zeros.
 func TestAReadOfAFileThatIsWrittenAnewMeanwhileIsDoneAgain(t *testing.T) {
 	reads := map[string]func(h *file.Handle) []byte{
@@ -252,7 +252,7 @@ func TestAReadOfAFileThatIsWrittenAnewMeanwhileIsDoneAgain(t *testing.T) {
 			}
 			if lost { // before the reader takes its lease again: a recall would wait for the read
 				b, _ := newFS(c)
-				cl.LoseWhile(func() { rewrite(b) })
+				cl.ExpireWhile(func() { rewrite(b) })
 			} else {
 				rewrite(a)
 			}
@@ -295,7 +295,7 @@ func TestWhatAMappingHeldWhenTheSessionWasLostIsNotWritten(t *testing.T) {
 	h = create(t, a, "f")
 	ok(t, h.WriteAt(ctx, []byte("..."), 0))
 	ok(t, h.Sync(ctx, false))
-	cl.LoseWhile(func() {
+	cl.ExpireWhile(func() {
 		overwrite(t, b, "new")()
 		lost.Store(true)
 	})
@@ -311,7 +311,7 @@ func TestWhatAMappingHeldWhenTheSessionWasLostIsNotWritten(t *testing.T) {
 }
 
 // A read or write may hold a page for which the kernel's invalidation waits, so it gets a new lease
-// first. The pages that the invalidation writes later still belong to the lost session (I-7).
+// first. The pages that the invalidation writes later still belong to the expired session (I-7).
 func TestMappedPagesOfALostSessionAreRefusedUnderANewLease(t *testing.T) {
 	for name, use := range map[string]func(*file.Handle) error{
 		"shared":    func(h *file.Handle) error { _, err := h.ReadAt(ctx, make([]byte, 1), 3); return err },
@@ -332,7 +332,7 @@ func TestMappedPagesOfALostSessionAreRefusedUnderANewLease(t *testing.T) {
 			h = create(t, a, "f")
 			ok(t, h.WriteAt(ctx, []byte("...."), 0))
 			ok(t, h.Sync(ctx, false))
-			cl.LoseWhile(func() {
+			cl.ExpireWhile(func() {
 				overwrite(t, b, "new")()
 				lost.Store(true)
 			})
@@ -341,7 +341,7 @@ func TestMappedPagesOfALostSessionAreRefusedUnderANewLease(t *testing.T) {
 			if err := <-result; !errors.Is(err, ashlar.IO) {
 				t.Errorf("got %v, want an I/O error", err)
 			}
-			<-a.Dropping(h.Inode(), names.Span{}) // follows the invalidation above
+			<-a.Dropping(h.Inode(), metacache.Span{}) // follows the invalidation above
 			if got := contents(t, open(t, b, "f", file.Read)); string(got) != "new." {
 				t.Errorf("read %q, want the other client's data", got)
 			}
@@ -366,7 +366,7 @@ func TestASizeIsNotCommittedBeforeItsData(t *testing.T) {
 	onceAt(cl, "write", func() { ok(t, h.WriteAt(ctx, []byte("second"), 5)) })
 	ok(t, h.WriteAt(ctx, []byte("first"), 0))
 	ok(t, h.Sync(ctx, false))
-	cl.LoseWhile(func() {
+	cl.ExpireWhile(func() {
 		if got := contents(t, open(t, other, "log", file.Read)); string(got) != "first" {
 			t.Errorf("read %q, want what was synced", got)
 		}
@@ -449,7 +449,7 @@ func TestWhatWasNeverCommittedDoesNotComeBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		ok(t, cl.Sync(ctx, &file.Ref{Object: h.Object()}, 9005)) // the chunkservers write it back
-		cl.LoseWhile(func() { ok(t, grow(b, h.Inode())) })
+		cl.ExpireWhile(func() { ok(t, grow(b, h.Inode())) })
 		c.PowerLoss()
 		want := append([]byte("first"), make([]byte, 9995)...)
 		if got := contents(t, open(t, b, "f", file.Read)); !bytes.Equal(got, want) {

@@ -14,7 +14,7 @@ import (
 // Locks of files are granted by the masters, or here for who has a file to itself
 // (grants.go). What is kept in any case is which handles an owner has locked through: to
 // release the remaining locks when they are closed, and to fail them when the locks cannot be
-// recovered after a lost session (relock.go).
+// recovered after an expired session (relock.go).
 //
 // A lock makes others' data visible: before one is given up that others can have, what was
 // written under it is in the object and committed, and whoever is granted one learns
@@ -99,7 +99,7 @@ func (h *Handle) intact() error {
 	return nil
 }
 
-// CheckLocks waits for the recovery from a lost session, and fails if locks that were held through
+// CheckLocks waits for the recovery from an expired session, and fails if locks that were held through
 // the handle are lost.
 func (h *Handle) CheckLocks(ctx context.Context) error { return cmp.Or(h.i.resumed(ctx), h.intact()) }
 
@@ -127,7 +127,7 @@ func (h *Handle) SetLock(ctx context.Context, l wire.Lock) (granted bool, err er
 	return r.Granted, h.granted(&l, r)
 }
 
-// asking repeats a lock request that a lost session interrupts, unless the handle lost its locks.
+// asking repeats a lock request that an expired session interrupts, unless the handle lost its locks.
 func (h *Handle) asking(ctx context.Context, request func() error) error {
 	for {
 		if err := h.CheckLocks(ctx); err != nil {

@@ -7,13 +7,13 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // lockMeta answers requests for locks, the others as the cluster does.
 type lockMeta struct {
-	names.Meta
+	metacache.Meta
 	wait func(m *wire.WaitLock) (granted bool, err error)
 }
 

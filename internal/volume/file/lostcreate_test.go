@@ -27,7 +27,7 @@ func TestACreateContinuesIfItsSessionExpiresBeforeItIsEvaluated(t *testing.T) {
 	b, other := newFS(c)
 	_, err := b.GetAttr(ctx, root, b.Root())
 	ok(t, err)
-	other.Attach(recallHook{b, sync.OnceFunc(cl.Lose)})
+	other.Attach(recallHook{b, sync.OnceFunc(cl.Expire)})
 	first := cl.Session()
 	h := create(t, a, "f")
 	if cl.Session() == first {

@@ -63,7 +63,7 @@ func TestWhatIsChangedUnderLeasesIsAsTheMastersHaveIt(t *testing.T) {
 			w.fs = w.fss[n/turn%len(w.fss)]
 			w.step()
 			if seed%3 == 0 && len(clients) == 1 && n%(5*turn) == 5*turn-1 {
-				clients[0].Lose() // no precondition of a replay may fail without another client
+				clients[0].Expire() // no precondition of a replay may fail without another client
 			}
 			if w.rand.IntN(turn) == 0 {
 				w.compare(t, seed, clients)

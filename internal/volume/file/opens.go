@@ -51,12 +51,12 @@ func (fs *FS) hold(ctx context.Context, ino ashlar.Inode, flags Flags) (*inode, 
 	defer fs.files.mu.Unlock()
 	i := fs.files.m[ino]
 	if i == nil {
-		i = &inode{fs: fs, id: ino, room: semaphore.NewWeighted(FileDirtyMax), runs: runs{m: map[uint64][]*run{}}}
+		i = &inode{fs: fs, id: ino, dirtyLimit: semaphore.NewWeighted(FileDirtyMax), writebacks: writebacks{m: map[uint64][]*writeback{}}}
 		i.known.unsynced = fs.unsynced.writesOf(ino)
 		fs.files.m[ino] = i
-		if err := fs.files.untold[ino]; err != nil {
-			i.failed = failed{n: 1, last: err, untold: true, reported: 1} // unsyncedFiles has it for FS.Sync
-			delete(fs.files.untold, ino)
+		if err := fs.files.unreported[ino]; err != nil {
+			i.failed = failed{n: 1, last: err, unreported: true, reported: 1} // unsyncedFiles has it for FS.Sync
+			delete(fs.files.unreported, ino)
 		}
 		for k, r := range fs.releases.list {
 			if r == ino {
@@ -79,7 +79,7 @@ func (i *inode) letGo(flags Flags) {
 	fs.files.mu.Lock()
 	defer fs.files.mu.Unlock()
 	if i.opens.n == 1 && fs.files.m[i.id] == i && fs.work.Base.Err() == nil && i.setHere() {
-		i.closeBehind(flags, i.failures())
+		i.queueClosed(flags, i.failures())
 		return
 	}
 	i.opens.count(flags, -1)
@@ -88,11 +88,11 @@ func (i *inode) letGo(flags Flags) {
 	}
 	delete(fs.files.m, i.id)
 	i.mu.Lock()
-	i.free()
+	i.releaseSpace()
 	i.abandonSpooled()
 	fs.unsynced.keep(i)
 	i.mu.Unlock()
-	fs.files.keepUntold(i)
+	fs.files.keepUnreported(i)
 	if i.opens.registered {
 		fs.releases.list = append(fs.releases.list, i.id)
 		fs.releases.schedule()

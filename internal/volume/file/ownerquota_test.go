@@ -15,14 +15,14 @@ import (
 // withOwnerQuota returns a client that buffers changes, in a volume with one user or group quota.
 func withOwnerQuota(t *testing.T, owner wire.QuotaOwner, set uint8, limit uint64) (*filetest.Cluster, *file.FS) {
 	c := filetest.New()
-	c.Allowance = 1 << 30
+	c.Reservation = 1 << 30
 	ok(t, c.Client().Do(ctx, root, &wire.SetOwnerQuota{Root: filetest.Root, Owner: owner, Set: set, Bytes: limit, Inodes: limit}, nil))
 	if set == wire.QuotaInodes {
-		fs, _ := newBehind(c)
+		fs, _ := newWriteBehind(c)
 		t.Cleanup(func() { _ = fs.Close(ctx) })
 		return c, fs
 	}
-	fs, _ := journaling(t, c)
+	fs, _ := buffering(t, c)
 	return c, fs
 }
 
@@ -41,9 +41,9 @@ func createAs(t *testing.T, fs *file.FS, cred ashlar.Cred, name string) *file.Ha
 	return h
 }
 
-func wantRoom(t *testing.T, h *file.Handle, off, n, want uint64) {
+func wantHeadroom(t *testing.T, h *file.Handle, off, n, want uint64) {
 	t.Helper()
-	if got, err := room(t, h, off, n); got != want || errors.Is(err, ashlar.Quota) != (want == 0) {
+	if got, err := headroom(t, h, off, n); got != want || errors.Is(err, ashlar.Quota) != (want == 0) {
 		t.Fatalf("%d bytes at %d: room for %d, %v; want %d", n, off, got, err, want)
 	}
 }
@@ -52,13 +52,13 @@ func TestEachUserOfAMountHasItsOwnRoom(t *testing.T) {
 	_, fs := withOwnerQuota(t, wire.QuotaOwner{Default: true}, wire.QuotaBytes, 100)
 	a1, a2 := createAs(t, fs, userCred(1, 1), "a1"), createAs(t, fs, userCred(1, 2), "a2")
 	b, r := createAs(t, fs, userCred(2, 1), "b"), createAs(t, fs, root, "r")
-	wantRoom(t, r, 0, 1000, 1000)
-	wantRoom(t, a1, 0, 60, 60)
-	wantRoom(t, b, 0, 90, 90)
-	wantRoom(t, a2, 0, 60, 40)
-	wantRoom(t, r, 1000, 1000, 1000)
-	wantRoom(t, a1, 60, 1, 0)
-	wantRoom(t, b, 90, 20, 10)
+	wantHeadroom(t, r, 0, 1000, 1000)
+	wantHeadroom(t, a1, 0, 60, 60)
+	wantHeadroom(t, b, 0, 90, 90)
+	wantHeadroom(t, a2, 0, 60, 40)
+	wantHeadroom(t, r, 1000, 1000, 1000)
+	wantHeadroom(t, a1, 60, 1, 0)
+	wantHeadroom(t, b, 90, 20, 10)
 	for _, h := range []*file.Handle{a1, a2, b, r} {
 		ok(t, h.Close(ctx))
 	}
@@ -67,10 +67,10 @@ func TestEachUserOfAMountHasItsOwnRoom(t *testing.T) {
 func TestTheMembersOfAGroupShareItsRoom(t *testing.T) {
 	_, fs := withOwnerQuota(t, wire.QuotaOwner{Group: true, ID: 9}, wire.QuotaBytes, 100)
 	a, b := createAs(t, fs, userCred(1, 9), "a"), createAs(t, fs, userCred(2, 9), "b")
-	wantRoom(t, a, 0, 1, 1)
-	wantRoom(t, b, 0, 1, 1)
-	wantRoom(t, a, 1, 60, 60)
-	wantRoom(t, b, 1, 60, 38)
+	wantHeadroom(t, a, 0, 1, 1)
+	wantHeadroom(t, b, 0, 1, 1)
+	wantHeadroom(t, a, 1, 60, 60)
+	wantHeadroom(t, b, 1, 60, 38)
 }
 
 func TestAMountCreatesNoFileBeyondAUsersLimit(t *testing.T) {
@@ -86,13 +86,13 @@ func TestAMountCreatesNoFileBeyondAUsersLimit(t *testing.T) {
 func TestAChangeOfOwnerIncludesTheBufferedData(t *testing.T) {
 	_, fs := withOwnerQuota(t, wire.QuotaOwner{Group: true, ID: 9}, wire.QuotaBytes, 100)
 	h := createAs(t, fs, userCred(1, 1), "f")
-	wantRoom(t, h, 0, 101, 101)
+	wantHeadroom(t, h, 0, 101, 101)
 	chgrp := &wire.SetAttr{Inode: h.Inode(), Valid: wire.SetGID, GID: 9}
 	if _, err := fs.SetAttr(ctx, userCred(1, 1), chgrp); !errors.Is(err, ashlar.Quota) {
 		t.Errorf("a user's chgrp: %v", err)
 	}
 	// A restore writes as root, and then sets the owner.
-	wantRoom(t, h, 101, 10, 10)
+	wantHeadroom(t, h, 101, 10, 10)
 	_, err := fs.SetAttr(ctx, root, chgrp)
 	ok(t, err)
 	ok(t, h.Sync(ctx, false))
@@ -116,6 +116,6 @@ func TestAChownDoesNotGiveTheOldOwnerTheRoomOfTheNewOne(t *testing.T) {
 		}
 		return nil
 	})
-	wantRoom(t, given, 0, 500, 500)
-	wantRoom(t, kept, 0, 500, 100)
+	wantHeadroom(t, given, 0, 500, 500)
+	wantHeadroom(t, kept, 0, 500, 100)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -35,7 +35,7 @@ type patch struct {
 	off     uint64
 	before  []byte // what the file had
 	after   []byte
-	changed []names.Span // parts of the file in which they differ
+	changed []metacache.Span // parts of the file in which they differ
 }
 
 // WriteBack is WriteAt of what a cache above held, and may be waiting to get rid
@@ -46,7 +46,7 @@ func (h *Handle) WriteBack(ctx context.Context, p []byte, off uint64) error {
 	}
 	i, discards := h.i, h.i.discards()
 	err := h.retrying(ctx, func() error { return h.writeBack(ctx, p, off, discards) })
-	if errors.Is(err, names.ErrSessionLost) {
+	if errors.Is(err, metacache.ErrSessionExpired) {
 		i.mu.Lock()
 		defer i.mu.Unlock()
 		i.failHandles(err)
@@ -63,14 +63,14 @@ func (h *Handle) writeBack(ctx context.Context, p []byte, off, discards uint64) 
 	case taken:
 		return h.i.waitPatched(ctx)
 	}
-	a := names.Demand{Mode: wire.LeaseExclusive, Span: names.Span{Off: off, End: off + uint64(len(p))}, Paged: true, Cached: true}
+	a := metacache.Demand{Mode: wire.LeaseExclusive, Span: metacache.Span{Off: off, End: off + uint64(len(p))}, Paged: true, Cached: true}
 	t, end, err := h.i.fs.useIn(ctx, h.i, a)
 	if err != nil {
 		return err
 	}
 	defer end()
 	if h.i.discards() != discards {
-		return names.ErrSessionLost
+		return metacache.ErrSessionExpired
 	}
 	return h.write(ctx, t, p, off)
 }
@@ -97,7 +97,7 @@ func (h *Handle) patch(ctx context.Context, p []byte, off uint64) (taken bool, e
 	i.mu.Lock()
 	if !i.continues(t) {
 		i.mu.Unlock()
-		return false, names.ErrSessionLost
+		return false, metacache.ErrSessionExpired
 	}
 	i.patches.set(append(i.patches.list, x))
 	first := len(i.patches.list) == 1
@@ -134,7 +134,7 @@ func (q *patches) set(all []patch) {
 func (q *patches) any() bool { return q.bytes.Load() > 0 }
 
 // differences returns the parts in which b is not a, of which the first byte is at off.
-func differences(a, b []byte, off uint64) (out []names.Span) {
+func differences(a, b []byte, off uint64) (out []metacache.Span) {
 	for k := 0; k < len(a); {
 		if a[k] == b[k] {
 			k += same(a[k:], b[k:])
@@ -144,7 +144,7 @@ func differences(a, b []byte, off uint64) (out []names.Span) {
 		for k < len(a) && a[k] != b[k] {
 			k++
 		}
-		out = append(out, names.Span{Off: off + uint64(from), End: off + uint64(k)})
+		out = append(out, metacache.Span{Off: off + uint64(from), End: off + uint64(k)})
 	}
 	return out
 }
@@ -195,10 +195,10 @@ func (q *patches) cut(off uint64) {
 	}
 	var left []patch
 	for _, x := range q.list {
-		var changed []names.Span
+		var changed []metacache.Span
 		for _, c := range x.changed {
 			if c.Off < off {
-				changed = append(changed, names.Span{Off: c.Off, End: min(c.End, off)})
+				changed = append(changed, metacache.Span{Off: c.Off, End: min(c.End, off)})
 			}
 		}
 		if x.changed = changed; len(changed) > 0 {
@@ -213,7 +213,7 @@ func (i *inode) patched(ctx context.Context) error {
 	if !i.patches.any() {
 		return nil
 	}
-	end, err := i.use(ctx, names.Demand{Mode: wire.LeaseExclusive}) // which writes them
+	end, err := i.use(ctx, metacache.Demand{Mode: wire.LeaseExclusive}) // which writes them
 	if err == nil {
 		end()
 	}
@@ -259,7 +259,7 @@ func (i *inode) losePatches(err error) {
 }
 
 // use is that of a lease, of a file that has all patches if it may be written to.
-func (i *inode) use(ctx context.Context, a names.Demand) (end func(), err error) {
+func (i *inode) use(ctx context.Context, a metacache.Demand) (end func(), err error) {
 	end, err = i.fs.Use(ctx, i.id, a)
 	if err != nil || a.Mode != wire.LeaseExclusive {
 		return end, err

@@ -37,7 +37,7 @@ func wantAfterPowerLoss(t *testing.T, c *filetest.Cluster, want map[string]strin
 
 // eachKindOfClient runs a test with a client like the SDK and with one like a mount.
 func eachKindOfClient(t *testing.T, test func(t *testing.T, c *filetest.Cluster, fs *file.FS)) {
-	for name, newClient := range map[string]func(*filetest.Cluster) (*file.FS, *filetest.Client){"sdk": newFS, "mount": newBehind} {
+	for name, newClient := range map[string]func(*filetest.Cluster) (*file.FS, *filetest.Client){"sdk": newFS, "mount": newWriteBehind} {
 		t.Run(name, func(t *testing.T) {
 			c := filetest.New()
 			fs, _ := newClient(c)
@@ -204,7 +204,7 @@ func TestARenameReplacesNothingIfTheSyncFails(t *testing.T) {
 
 func TestAFileThatIsTruncatedAndRewrittenIsSyncedBeforeItsSizeIsCommitted(t *testing.T) {
 	c := filetest.New()
-	fs, cl := newBehind(c)
+	fs, cl := newWriteBehind(c)
 	writeClosed(t, fs, "f", "old")
 	ok(t, fs.Sync(ctx))
 	h := open(t, fs, "f", rw|file.Truncate)

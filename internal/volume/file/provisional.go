@@ -79,7 +79,7 @@ func (i *inode) committedProvisionally(m *wire.Commit, all bool, seq uint64) {
 	i.age()
 }
 
-// changingInPlace brackets a change of the object that no run makes. The data differs from
+// changingInPlace brackets a change of the object that no writeback makes. The data differs from
 // moment to moment, so the time that was shown meanwhile is never committed.
 func (i *inode) changingInPlace() (done func()) {
 	i.mu.Lock()

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -16,7 +16,7 @@ type above struct {
 }
 
 // source is where a read finds what a file has. Once that is another, what was read may be
-// neither what the file had nor what it has: the session was lost, and others have changed the
+// neither what the file had nor what it has: the session had expired, and others have changed the
 // file, or it was cut; the layer that it had may be deleted, and show zeros.
 type source struct {
 	term  *term
@@ -35,7 +35,7 @@ func (i *inode) source(t *term) source {
 }
 
 // reading has f read the file under a shared lease, until its source stayed the same.
-func (h *Handle) reading(ctx context.Context, d names.Demand, f func() error) error {
+func (h *Handle) reading(ctx context.Context, d metacache.Demand, f func() error) error {
 	i := h.i
 	for {
 		if err := h.intact(); err != nil {
@@ -69,7 +69,7 @@ func (i *inode) read(ctx context.Context, p []byte, off uint64) (int, error) {
 		return 0, nil
 	}
 	p = p[:min(uint64(len(p)), size-off)]
-	// What lies above is copied before the object is read: a run that is
+	// What lies above is copied before the object is read: a writeback that is
 	// finished in between is in the object only perhaps as far as that read
 	// can tell.
 	over, whole := i.above(off, uint64(len(p)))
@@ -89,10 +89,10 @@ func (i *inode) read(ctx context.Context, p []byte, off uint64) (int, error) {
 	return len(p), nil
 }
 
-// above returns copies of runs and extents over [off, off+n), oldest first,
+// above returns copies of writebacks and extents over [off, off+n), oldest first,
 // and whether one of them is all of it. mu must be held.
 func (i *inode) above(off, n uint64) (out []above, whole bool) {
-	if i.runs.left == 0 && i.dirty.bytes == 0 {
+	if i.writebacks.left == 0 && i.dirty.bytes == 0 {
 		return nil, false
 	}
 	end := off + n
@@ -105,7 +105,7 @@ func (i *inode) above(off, n uint64) (out []above, whole bool) {
 		out = append(out, above{lo, append([]byte(nil), data[lo-at:hi-at]...)})
 	}
 	for k := piece(off); k <= piece(end-1); k++ {
-		for _, r := range i.runs.m[k] {
+		for _, r := range i.writebacks.m[k] {
 			add(r.off, r.data)
 		}
 	}
@@ -149,7 +149,7 @@ func (i *inode) readCovered(ctx context.Context, ref *Ref, p []byte, off uint64)
 
 // fromFollower answers a read of a file that was read before it was asked for.
 func (h *Handle) fromFollower(ctx context.Context, p []byte, off uint64) (n int, ok bool) {
-	if h.flags&Direct != 0 || off >= names.FollowSize {
+	if h.flags&Direct != 0 || off >= metacache.FollowSize {
 		return 0, false
 	}
 	fs := h.i.fs

@@ -1,7 +1,7 @@
 package file
 
 import (
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 )
 
@@ -11,11 +11,11 @@ type (
 	// modified.
 	Ref = object.Ref
 	// Meta carries operations to the leader.
-	Meta = names.Meta
+	Meta = metacache.Meta
 	// View is what may be answered from what is known here, for one request.
-	View = names.View
+	View = metacache.View
 	// Listing is how far one that is made in parts has come.
-	Listing = names.Listing
+	Listing = metacache.Listing
 	// Watch detects whether anyone but one caller changes the metadata of an inode.
-	Watch = names.Watch
+	Watch = metacache.Watch
 )

@@ -11,11 +11,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A file that has locks when its session is lost is suspended (resume.go). The next session asks for
+// A file that has locks when its session has expired is suspended (resume.go). The next session asks for
 // the locks with wire.ReclaimLocks, which the masters grant only if they have granted no lock of the
 // file since. Otherwise, or if the file has changed, the locks and the buffered writes are lost.
 
-// errAskAgain says that a lock request met a lost session and has no effect in the next one.
+// errAskAgain says that a lock request met an expired session and has no effect in the next one.
 var errAskAgain = errors.New("the session expired during the lock request")
 
 // claim is the recovery of one file's locks. fileLocks.held does not change while it exists.
@@ -26,12 +26,12 @@ type claim struct {
 	doubt   bool          // a request failed, and may have been granted
 }
 
-// suspend is called when the session is lost. It ends all delegations and all waits, and returns
-// the files whose locks have to be reclaimed. settle must follow for each of them.
+// suspend is called when the session has expired. It ends all delegations and all waits, and returns
+// the files whose locks have to be reclaimed. endReclaim must follow for each of them.
 func (g *grants) suspend() map[ashlar.Inode]bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.losses++
+	g.expiries++
 	claimed := map[ashlar.Inode]bool{}
 	for ino, f := range g.files {
 		f.undelegate()
@@ -115,9 +115,9 @@ func (g *grants) abandon(in ashlar.SessionID, ino ashlar.Inode) {
 	})
 }
 
-// settle ends the recovery of a file's locks. Unless they are kept, the handles through which they
+// endReclaim ends the recovery of a file's locks. Unless they are kept, the handles through which they
 // were held fail from now on, and it reports whether there were any.
-func (g *grants) settle(ino ashlar.Inode, kept bool) (lost bool) {
+func (g *grants) endReclaim(ino ashlar.Inode, kept bool) (lost bool) {
 	i := g.fs.files.state(ino)
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -38,9 +38,9 @@ func bothGrantors(t *testing.T, test func(t *testing.T, c *filetest.Cluster, cl 
 
 func TestLocksSurviveALostSessionIfNobodyTookOne(t *testing.T) {
 	bothGrantors(t, func(t *testing.T, _ *filetest.Cluster, cl *filetest.Client, h *file.Handle, b *file.FS) {
-		cl.Lose()
+		cl.Expire()
 		ok(t, h.Sync(ctx, false))
-		cl.LoseWhile(func() { contents(t, open(t, b, "f", file.Read)) })
+		cl.ExpireWhile(func() { contents(t, open(t, b, "f", file.Read)) })
 		ok(t, h.Sync(ctx, false))
 		g := open(t, b, "f", rw)
 		if got := contents(t, g); string(got) != "one;two;three;" {
@@ -69,7 +69,7 @@ func TestLocksAndWritesAreLostIfAnotherClientLockedOrChangedTheFile(t *testing.T
 	} {
 		t.Run(name, func(t *testing.T) {
 			bothGrantors(t, func(t *testing.T, c *filetest.Cluster, cl *filetest.Client, h *file.Handle, b *file.FS) {
-				cl.LoseWhile(func() { meanwhile(t, c, b) })
+				cl.ExpireWhile(func() { meanwhile(t, c, b) })
 				_, read := h.ReadAt(ctx, make([]byte, 1), 0)
 				_, lock := h.SetLock(ctx, lockOf(1, wire.Exclusive, 0, 9))
 				for k, err := range []error{read, lock, h.WriteAt(ctx, []byte("late"), 0), h.Truncate(ctx, 0), h.Sync(ctx, false)} {
@@ -91,7 +91,7 @@ func TestAHandleThatHoldsNoLockAnyMoreOutlivesTheLocksOfOthers(t *testing.T) {
 	bothGrantors(t, func(t *testing.T, _ *filetest.Cluster, cl *filetest.Client, h *file.Handle, b *file.FS) {
 		sets(t, h, lockOf(1, wire.Unlocked, 0, wire.LockEnd), true)
 		sets(t, h, lockOf(2, wire.Unlocked, 0, wire.LockEnd), true)
-		cl.LoseWhile(func() {
+		cl.ExpireWhile(func() {
 			g := open(t, b, "f", rw)
 			sets(t, g, lockOf(1, wire.Exclusive, 0, 9), true)
 			ok(t, g.Close(ctx))
@@ -116,7 +116,7 @@ func TestALockThatIsGivenUpAfterItWasLostIsReported(t *testing.T) {
 	cl.Attach(a)
 	h := create(t, a, "f")
 	sets(t, h, lockOf(1, wire.Shared, 0, 9), true)
-	cl.LoseWhile(func() {
+	cl.ExpireWhile(func() {
 		paused.Store(true)
 		defer paused.Store(false)
 		sets(t, open(t, b, "f", rw), lockOf(1, wire.Exclusive, 0, 9), true)
@@ -137,12 +137,12 @@ type interrupted struct {
 func (m *interrupted) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	err := m.Client.DoIn(ctx, in, cred, body, reply)
 	if m.at.CompareAndSwap(uint32(body.Kind()), 0) {
-		m.LoseWhile(m.meanwhile)
+		m.ExpireWhile(m.meanwhile)
 	}
 	return err
 }
 
-// A grant of the lost session must not count in the next one.
+// A grant of the expired session must not count in the next one.
 func TestALockRequestThatMeetsALostSessionIsMadeAgain(t *testing.T) {
 	for _, taken := range []bool{false, true} {
 		for _, at := range []wire.Message{&wire.DelegateLocks{}, &wire.SetLock{}} {
@@ -180,7 +180,7 @@ func TestLocksSurviveASessionThatIsLostDuringTheirRecovery(t *testing.T) {
 	h := syncedLog(t, a)
 	sets(t, h, lockOf(1, wire.Exclusive, 0, 9), true)
 	m.at.Store(uint32(new(wire.ReclaimLocks).Kind()))
-	m.Lose()
+	m.Expire()
 	ok(t, h.Sync(ctx, false))
 	sets(t, open(t, b, "f", rw), lockOf(1, wire.Shared, 0, 0), false)
 	if n := c.Count("ReclaimLocks"); n != 2 {

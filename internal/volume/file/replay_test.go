@@ -82,7 +82,7 @@ func (e editor) list() map[string]string {
 // twoEditors returns a client that journals its changes and another client. The directory has the
 // files "f" and "g" and the directory "sub".
 func twoEditors(t *testing.T, c *filetest.Cluster) (a, b editor, cl *filetest.Client) {
-	fs, cl := journaling(t, c)
+	fs, cl := buffering(t, c)
 	other, _ := newFS(c)
 	d, err := fs.Make(ctx, root, dirNamed(fs.Root(), "d"))
 	ok(t, err)
@@ -101,8 +101,8 @@ func twoEditors(t *testing.T, c *filetest.Cluster) (a, b editor, cl *filetest.Cl
 	return a, b, cl
 }
 
-// holdJournal keeps a client's journal from the leader until release is called.
-func holdJournal(t *testing.T, cl *filetest.Client) (release func()) {
+// holdChanges keeps a client's journal from the leader until release is called.
+func holdChanges(t *testing.T, cl *filetest.Client) (release func()) {
 	held, release := context.WithCancel(ctx)
 	t.Cleanup(release)
 	cl.SetFault(func(op string) error {
@@ -145,10 +145,10 @@ func TestAChangeOfALostSessionIsReplayedOnlyIfItsPreconditionsHold(t *testing.T)
 		for _, conflicts := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/", conflicts), func(t *testing.T) {
 				a, b, cl := twoEditors(t, filetest.New())
-				release := holdJournal(t, cl)
+				release := holdChanges(t, cl)
 				x.change(a)
 				a.make("later", ashlar.TypeDir)
-				cl.Lose()
+				cl.Expire()
 				if conflicts {
 					x.conflict(b)
 				} else {
@@ -170,14 +170,14 @@ func TestAChangeOfALostSessionIsReplayedOnlyIfItsPreconditionsHold(t *testing.T)
 
 func TestAReplayStopsForGoodAtItsFirstRefusal(t *testing.T) {
 	a, b, cl := twoEditors(t, filetest.New())
-	release := holdJournal(t, cl)
+	release := holdChanges(t, cl)
 	a.make("before", ashlar.TypeDir)
 	a.link("f", "new")
 	for n := range wire.JournalMax { // so that the unlink is in a later message
 		a.make(fmt.Sprint(n), ashlar.TypeDir)
 	}
 	a.remove("f", false)
-	cl.Lose()
+	cl.Expire()
 	b.make("new", ashlar.TypeFile)
 	release()
 	if err := a.fs.SyncNames(ctx); err == nil {
@@ -190,9 +190,9 @@ func TestAReplayStopsForGoodAtItsFirstRefusal(t *testing.T) {
 
 func TestAnOperationThatWaitedForADroppedChangeFails(t *testing.T) {
 	a, b, cl := twoEditors(t, filetest.New())
-	release := holdJournal(t, cl)
+	release := holdChanges(t, cl)
 	a.link("f", "new")
-	cl.Lose()
+	cl.Expire()
 	b.make("new", ashlar.TypeFile)
 	done := make(chan error)
 	go func() {
@@ -220,7 +220,7 @@ func (f *forgetful) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.C
 	if f.applied {
 		err = f.Client.DoIn(ctx, in, cred, body, reply)
 	}
-	f.Lose()
+	f.Expire()
 	return errors.Join(err, ashlar.E("outcome", ashlar.OutcomeUnknown, "", nil))
 }
 
@@ -230,7 +230,7 @@ func TestAJournalOfUnknownOutcomeIsAppliedOnce(t *testing.T) {
 		leader := &forgetful{Client: c.Client(), applied: applied}
 		fs := file.New(file.Options{Meta: leader, Data: leader, Volume: c.Volume(), Lease: leader.LeaseLeft, WriteBehind: true})
 		leader.Attach(fs)
-		warmJournal(t, c, fs)
+		warmChangeBuffer(t, c, fs)
 		waitFor(t, "the name can be made here", func() bool {
 			_, _ = fs.Lookup(ctx, root, fs.Root(), "d")
 			return fs.Changes(fs.Root(), "d")
@@ -263,7 +263,7 @@ func TestAJournalThatIsTooLargeForALogEntryIsSentInParts(t *testing.T) {
 	leader := &smallEntries{Client: c.Client()}
 	fs := file.New(file.Options{Meta: leader, Data: leader, Volume: c.Volume(), Lease: leader.LeaseLeft, WriteBehind: true})
 	leader.Attach(fs)
-	warmJournal(t, c, fs)
+	warmChangeBuffer(t, c, fs)
 	const directories = 600
 	for n := range directories {
 		_, _ = fs.Lookup(ctx, root, fs.Root(), fmt.Sprint("d", n)) // so that the name is known to be free

@@ -6,12 +6,12 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// When the session is lost, a file that has locks or may have buffered writes is suspended: it keeps its
+// When the session has expired, a file that has locks or may have buffered writes is suspended: it keeps its
 // buffers and sends nothing. The next session reclaims the lease and the locks (relock.go), and compares
 // the file with the state on which the writes were based. Every client raises the version before it
 // changes data (announce.go), so an equal state proves that no other client has written since.
@@ -23,7 +23,7 @@ import (
 // A handle whose writes were discarded fails every later write, sync and close. A write that
 // succeeded after the lost ones would leave a hole.
 
-// recovery is the state of a file across lost sessions. inode.mu guards it.
+// recovery is the state of a file across expired sessions. inode.mu guards it.
 type recovery struct {
 	suspended chan struct{} // closed when the suspension ends; nil if there is none
 	base      spool.Content // on which the buffered writes of a suspended file are based
@@ -63,7 +63,7 @@ func (i *inode) resumed(ctx context.Context) error {
 	return nil
 }
 
-// suspendOrDiscard is called when the session is lost. It reports whether the file is suspended,
+// suspendOrDiscard is called when the session has expired. It reports whether the file is suspended,
 // and whether that begins now. The caller then runs resume.
 func (i *inode) suspendOrDiscard(locked bool) (suspended, begins bool) {
 	fs := i.fs
@@ -88,14 +88,14 @@ func (i *inode) suspendOrDiscard(locked bool) (suspended, begins bool) {
 		return false, false
 	}
 	i.recovery.suspended, i.recovery.base, i.recovery.moved = make(chan struct{}), spool.ContentOf(&i.known.attr), false
-	i.runs.endSending()
+	i.writebacks.endSending()
 	i.opens.count(Direct, 1) // until resume ends
 	return true, true
 }
 
 // buffered reports whether any write is not committed. mu must be held.
 func (i *inode) buffered() bool {
-	return i.unsaved.changed || i.runs.left > 0 || i.dirty.bytes > 0 || len(i.patches.list) > 0
+	return i.unsaved.changed || i.writebacks.left > 0 || i.dirty.bytes > 0 || len(i.patches.list) > 0
 }
 
 // resume ends a suspension.
@@ -108,7 +108,7 @@ func (i *inode) resume() {
 		i.commitMu.Lock() // a commit or a truncation in progress ends first
 		in := fs.o.Meta.Session()
 		i.commitMu.Unlock()
-		t := fs.term.Load() // the term of that session, or that session is lost
+		t := fs.term.Load() // the term of that session, or that session has expired
 		unchanged, err := i.reclaim(ctx, in)
 		if errors.Is(err, ashlar.NoSession) {
 			if err = fs.work.Pause(ctx, &pause); err == nil {
@@ -152,15 +152,15 @@ func (i *inode) isUnchanged(e *wire.Entry) bool {
 // term that is over too.
 func (i *inode) endSuspension(t *term, unchanged bool, err error) bool {
 	fs := i.fs
-	fs.losing.Lock()
-	defer fs.losing.Unlock()
+	fs.expiring.Lock()
+	defer fs.expiring.Unlock()
 	if unchanged && fs.term.Load() != t {
 		return false
 	}
 	if !unchanged {
 		defer fs.Forfeit(i.id)
 	}
-	if fs.grants.settle(i.id, unchanged) {
+	if fs.grants.endReclaim(i.id, unchanged) {
 		fs.o.Logger.Error("locks lost: the session expired, and another client may have locked or changed the file", "inode", i.id, "err", err)
 	}
 	i.mu.Lock()
@@ -191,10 +191,10 @@ func (i *inode) discard() {
 	}
 	i.patches.set(nil)
 	i.dirty.cutting = false
-	i.sealAll(false)
-	i.runs.lose()
+	i.queueAll(false)
+	i.writebacks.expire()
 	i.start()
-	i.failHandles(names.ErrSessionLost)
+	i.failHandles(metacache.ErrSessionExpired)
 	i.unsaved.forget()
 }
 
@@ -214,24 +214,24 @@ func (i *inode) discards() uint64 {
 // usable refuses a handle that has lost locks or writes with a session.
 func (h *Handle) usable() error {
 	if h.flags&(Write|Resent) == Write && h.i.fatal.Load() > h.opened {
-		return names.ErrSessionLost
+		return metacache.ErrSessionExpired
 	}
 	return h.intact()
 }
 
-// retrying repeats a change that a lost session interrupted, if no other client has changed the
+// retrying repeats a change that an expired session interrupted, if no other client has changed the
 // file since the change began.
 func (h *Handle) retrying(ctx context.Context, change func() error) error {
 	i := h.i
 	for {
 		t := i.fs.term.Load()
 		err := change()
-		if !errors.Is(err, names.ErrSessionLost) || i.fs.term.Load() == t {
+		if !errors.Is(err, metacache.ErrSessionExpired) || i.fs.term.Load() == t {
 			return err
 		}
-		i.fs.losing.Lock() // SessionLost may not have reached this file yet
+		i.fs.expiring.Lock() // SessionExpired may not have reached this file yet
 		ch := i.suspension()
-		i.fs.losing.Unlock()
+		i.fs.expiring.Unlock()
 		if ch != nil && i.resumed(ctx) != nil {
 			return err
 		}

@@ -50,7 +50,7 @@ func TestBufferedWritesSurviveALostSessionUnlessTheDataWasChanged(t *testing.T) 
 		a, cl := newFS(c)
 		b, _ := newFS(c)
 		h := syncedLog(t, a)
-		cl.LoseWhile(func() { ok(t, meanwhile(b, h.Inode())) })
+		cl.ExpireWhile(func() { ok(t, meanwhile(b, h.Inode())) })
 		_, err := h.Append(ctx, []byte("three;"), 0)
 		if err = errors.Join(err, h.Sync(ctx, false), h.Close(ctx)); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -71,14 +71,14 @@ func TestAHandleThatLostWritesFailsForGood(t *testing.T) {
 		"written by a client that died before its commit": func(b *file.FS, cl *filetest.Client) {
 			ok(t, open(t, b, "f", rw|file.Through).WriteAt(ctx, []byte("ONE;"), 0))
 			cl.Hang()
-			cl.Lose()
+			cl.Expire()
 		},
 	} {
 		c := filetest.New()
 		a, cl := newFS(c)
 		b, other := newFS(c)
 		h := syncedLog(t, a)
-		cl.LoseWhile(func() { meanwhile(b, other) })
+		cl.ExpireWhile(func() { meanwhile(b, other) })
 		for range 2 {
 			_, appended := h.Append(ctx, []byte("three;"), 0)
 			for _, err := range []error{h.WriteAt(ctx, []byte("three;"), 8), appended, h.Allocate(ctx, 0, 100, false), h.Sync(ctx, true), h.Flush(ctx)} {
@@ -102,7 +102,7 @@ func TestWritesThatAreResentAreNotKept(t *testing.T) {
 	ok(t, create(t, a, "f").Close(ctx))
 	h := open(t, a, "f", rw|file.Resent)
 	ok(t, h.WriteAt(ctx, []byte("lost"), 0))
-	cl.Lose()
+	cl.Expire()
 	if err := h.Sync(ctx, false); !errors.Is(err, ashlar.IO) {
 		t.Errorf("got %v, want an I/O error", err)
 	}
@@ -121,7 +121,7 @@ type unanswered struct {
 func (u *unanswered) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	err := u.Client.DoIn(ctx, in, cred, body, reply)
 	if _, commit := body.(*wire.Commit); commit && u.armed.CompareAndSwap(true, false) {
-		u.Lose()
+		u.Expire()
 		return ashlar.NoSession
 	}
 	return err
@@ -153,7 +153,7 @@ func TestSyncOfADeletedFileFails(t *testing.T) {
 	b, _ := newFS(c)
 	h := syncedLog(t, a)
 	ok(t, h.Sync(ctx, false))
-	cl.LoseWhile(func() {
+	cl.ExpireWhile(func() {
 		_, err := b.Remove(ctx, root, b.Root(), "f", false)
 		ok(t, err)
 		waitFor(t, "the file is deleted", func() bool { return !c.Exists(h.Inode()) })
@@ -172,7 +172,7 @@ func TestLostWritesOfAClosedFileAreReportedUnlessItWasDeleted(t *testing.T) {
 		a, cl := newFS(c)
 		b, _ := newFS(c)
 		h := syncedLog(t, a)
-		cl.LoseWhile(overwrite(t, b, "ONE;"))
+		cl.ExpireWhile(overwrite(t, b, "ONE;"))
 		contents(t, h) // waits until the writes are discarded
 		if deleted {
 			_, err := a.Remove(ctx, root, a.Root(), "f", false)
@@ -194,12 +194,12 @@ func TestLostWritesOfAClosedFileAreReportedUnlessItWasDeleted(t *testing.T) {
 func TestLostSessionsAloneLoseNothing(t *testing.T) {
 	for seed := range uint64(10) {
 		c := filetest.New()
-		a, cl := journaling(t, c)
+		a, cl := buffering(t, c)
 		var requests atomic.Uint64
 		cl.SetFault(func(op string) error {
 			// The outcome of other changes is unknown after a loss, and their callers are told so.
 			if repeated := op == "write" || op == "Commit" || op == "Commits" || op == "Journal" || op == "AcquireLease"; repeated && requests.Add(1)%(7+seed) == 0 {
-				cl.Lose()
+				cl.Expire()
 			}
 			return nil
 		})

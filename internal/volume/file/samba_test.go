@@ -12,14 +12,14 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestADirectorysExtendedAttributesAreKeptUntilAnotherChangesThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := filetest.New()
-		fs, _ := journaling(t, c)
+		fs, _ := buffering(t, c)
 		other, _ := newFS(c)
 		defer other.Close(ctx)
 		for _, value := range []string{"first", "second"} {
@@ -51,7 +51,7 @@ func attributed(t *testing.T, c *filetest.Cluster, n int) (maker, fs *file.FS, a
 		ok(t, err)
 		ok(t, maker.SetXattr(ctx, root, f.Inode, "user.name", fmt.Append(nil, k), 0))
 	}
-	fs, _ = journaling(t, c)
+	fs, _ = buffering(t, c)
 	r, err := fs.Readdir(ctx, root, &wire.Readdir{Inode: fs.Root(), Plus: true})
 	ok(t, err)
 	return maker, fs, r.Entries
@@ -93,7 +93,7 @@ func TestExtendedAttributesThatWereFetchedLongAgoMakeRoom(t *testing.T) {
 func testEvictionOfXattrs(t *testing.T) {
 	c := filetest.New()
 	value := strings.Repeat("x", wire.XattrsBytesMax-100)
-	maker, fs, all := attributed(t, c, names.XattrsHeld/len(value))
+	maker, fs, all := attributed(t, c, metacache.XattrsHeld/len(value))
 	defer maker.Close(ctx)
 	for _, e := range all[:wire.ReaddirMax] {
 		ok(t, maker.SetXattr(ctx, root, e.Inode, "user.large", []byte(value), 0))
@@ -110,7 +110,7 @@ func testEvictionOfXattrs(t *testing.T) {
 
 func TestOnlyWhatWasAddedToADirectoryIsListedAgain(t *testing.T) {
 	c := filetest.New()
-	fs, _ := journaling(t, c)
+	fs, _ := buffering(t, c)
 	for k := range 300 {
 		ok(t, create(t, fs, fmt.Sprint(k)).Close(ctx))
 		r, err := fs.Readdir(ctx, root, &wire.Readdir{Inode: fs.Root(), Plus: true})
@@ -125,7 +125,7 @@ func TestOnlyWhatWasAddedToADirectoryIsListedAgain(t *testing.T) {
 
 func TestAListingThatIsKeptUpIsAsTheMastersHaveIt(t *testing.T) {
 	c := filetest.New()
-	fs, cl := journaling(t, c)
+	fs, cl := buffering(t, c)
 	dir, random := fs.Root(), rand.New(rand.NewPCG(1, 2))
 	name := func() string { return fmt.Sprint(random.IntN(12)) }
 	for range 20000 {
@@ -167,7 +167,7 @@ func TestAListingThatIsKeptUpIsAsTheMastersHaveIt(t *testing.T) {
 
 func TestLocksAreFetchedAtTheSecondLookForOne(t *testing.T) {
 	c := filetest.New()
-	fs, _ := journaling(t, c)
+	fs, _ := buffering(t, c)
 	h := create(t, fs, "f")
 	other, _ := newFS(c)
 	_, err := other.GetAttr(ctx, root, fs.Root())

@@ -5,16 +5,16 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// SessionLost is called when the session is gone, before another takes its place (I-7). Caches are
+// SessionExpired is called when the session is gone, before another takes its place (I-7). Caches are
 // dropped, files with buffered writes or locks are suspended (resume.go), and open files are
 // opened again.
-func (fs *FS) SessionLost() {
-	fs.losing.Lock()
-	defer fs.losing.Unlock()
+func (fs *FS) SessionExpired() {
+	fs.expiring.Lock()
+	defer fs.expiring.Unlock()
 	fs.nextTerm()
 	locked := fs.grants.suspend()
 	var suspended []ashlar.Inode
@@ -25,14 +25,14 @@ func (fs *FS) SessionLost() {
 			delete(locked, i.id)
 		}
 		if begins {
-			defer fs.work.Go(i.resume) // after LoseLeases
+			defer fs.work.Go(i.resume) // after ExpireLeases
 		}
 		i.leftToOthers()
 	}
 	for ino := range locked {
-		fs.grants.settle(ino, false)
+		fs.grants.endReclaim(ino, false)
 	}
-	fs.LoseLeases(suspended...)
+	fs.ExpireLeases(suspended...)
 	fs.work.Go(func() {
 		ctx, cancel := fs.work.Context()
 		defer cancel()
@@ -57,7 +57,7 @@ func (i *inode) reopen(ctx context.Context) {
 		fs.o.Logger.Error("cannot reopen a file after the session expired", "inode", i.id, "err", err)
 		if write && errors.Is(err, ashlar.Stale) {
 			i.mu.Lock()
-			i.failHandles(names.ErrSessionLost)
+			i.failHandles(metacache.ErrSessionExpired)
 			i.mu.Unlock()
 		}
 		return

@@ -49,7 +49,7 @@ func isSaved(t *testing.T, cl *filetest.Client, h *file.Handle, name string) {
 func TestASmallFileOfSambaTakesTwoCommitsAndNoQuery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := filetest.New()
-		fs, cl := journaling(t, c)
+		fs, cl := buffering(t, c)
 		var mu sync.Mutex
 		requests := map[string]int{}
 		const warm, files = 3, 20
@@ -79,7 +79,7 @@ func TestASmallFileOfSambaTakesTwoCommitsAndNoQuery(t *testing.T) {
 func TestWaitingForABatchInFlightDoesNotSendLaterChangesEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := filetest.New()
-		fs, cl := journaling(t, c)
+		fs, cl := buffering(t, c)
 		proceed, done := make(chan struct{}), make(chan error)
 		cl.SetFault(func(op string) error {
 			if op == "Journal" {
@@ -107,7 +107,7 @@ func TestWaitingForABatchInFlightDoesNotSendLaterChangesEarly(t *testing.T) {
 func TestANewFileIsSyncedAndCommittedAtTheSameTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := filetest.New()
-		fs, cl := journaling(t, c)
+		fs, cl := buffering(t, c)
 		h := beginAsSamba(t, fs, "file")
 		var written, returned atomic.Bool
 		var waiting atomic.Int32
@@ -144,7 +144,7 @@ func TestANewFileIsSyncedAndCommittedAtTheSameTime(t *testing.T) {
 
 func TestAttributesAndSizeAreSavedWhenTheyCannotGoTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, cl := journaling(t, filetest.New())
+		fs, cl := buffering(t, filetest.New())
 		var tries atomic.Int32
 		cl.SetFault(func(op string) error {
 			if op != "JournalCommit" {
@@ -192,7 +192,7 @@ func TestARefusedJournalCommitChangesNothing(t *testing.T) {
 
 func TestTheLocksOfANewFileAreSeenOnceAnyoneCanHaveSetThem(t *testing.T) {
 	c := filetest.New()
-	fs, _ := journaling(t, c)
+	fs, _ := buffering(t, c)
 	other, _ := newFS(c)
 	for name, locker := range map[string]*file.FS{"here": fs, "elsewhere": other} {
 		h := beginAsSamba(t, fs, name)

@@ -12,7 +12,7 @@ import (
 // that s refuses. It must be called before anything is changed.
 func (fs *FS) UseSpool(s *spool.Spool) {
 	fs.spool = s
-	fs.SpoolJournal(s)
+	fs.SpoolChanges(s)
 }
 
 // spooled is the copy of a file in the spool. inode.mu guards it.
@@ -29,12 +29,12 @@ func (i *inode) isSpooled() bool {
 	return i.fs.spool == nil || !i.buffered() || c.entry != nil && c.whole && c.seq == i.unsaved.seq
 }
 
-// maySpool reports whether the file's whole content is in the extents, or in one unfinished run. No
+// maySpool reports whether the file's whole content is in the extents, or in one unfinished writeback. No
 // commit can then have a size without covering a copy that is made now. mu must be held.
 func (i *inode) maySpool() bool {
-	q := &i.runs
+	q := &i.writebacks
 	inMemory := i.stored.plain == 0 && (q.made == 0 || q.made == 1 && q.left == 1 && i.dirty.bytes == 0)
-	return inMemory && i.known.attr.Size == 0 && !i.dirty.cutting && i.unsaved.end <= BehindSize
+	return inMemory && i.known.attr.Size == 0 && !i.dirty.cutting && i.unsaved.end <= WriteBehindSize
 }
 
 // spoolAtClose copies the file into the spool, and reports whether the spool has all its writes.
@@ -63,7 +63,7 @@ func (i *inode) spoolAtClose() bool {
 func (i *inode) wholeContent() []byte {
 	var parts []*extent
 	i.dirty.each(0, i.unsaved.end, func(e *extent) { parts = append(parts, e) })
-	for _, r := range i.runs.m[0] {
+	for _, r := range i.writebacks.m[0] {
 		parts = append(parts, &extent{off: r.off, data: r.data})
 	}
 	if len(parts) == 1 && uint64(len(parts[0].data)) == i.unsaved.end {

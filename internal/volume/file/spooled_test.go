@@ -138,7 +138,7 @@ func newSpooling(t *testing.T) *spooling {
 	ok(t, err)
 	m.fs.UseSpool(m.spool)
 	p.Attach(m.fs)
-	warmJournal(t, c, m.fs)
+	warmChangeBuffer(t, c, m.fs)
 	ok(t, m.fs.SyncNames(ctx))
 	return m
 }
@@ -172,11 +172,11 @@ func (m *spooling) recover(boot string, steps int) bool {
 	p.dieAfter(steps)
 	err = spool.NewRecovery(s, slog.New(slog.DiscardHandler)).Run(ctx, p, mortalData{p.Client, p})
 	if !p.alive() {
-		time.AfterFunc(time.Minute, p.Lose) // the spool may not name its session yet
+		time.AfterFunc(time.Minute, p.Expire) // the spool may not name its session yet
 		return false
 	}
 	ok(m.t, err)
-	p.Lose()
+	p.Expire()
 	if s, err = spool.Load(m.Memory, boot); err != nil || s.NeedsRecovery() {
 		m.t.Fatalf("the spool is not empty after its recovery: %v", err)
 	}
@@ -186,7 +186,7 @@ func (m *spooling) recover(boot string, steps int) bool {
 // expire kills the mount, and lets its session expire. It returns another client.
 func (m *spooling) expire() *file.FS {
 	m.die()
-	m.Lose()
+	m.Expire()
 	return m.other()
 }
 
@@ -419,7 +419,7 @@ func TestAFailedWriteAfterTheCloseIsRepeatedFromTheSpool(t *testing.T) {
 		}
 		p := newMortal(t, m.c, nil)
 		ok(t, spool.NewRecovery(m.spool, slog.New(slog.DiscardHandler)).Run(ctx, p, p.Client))
-		p.Lose()
+		p.Expire()
 		m.wantFiles(map[string]string{"f": "mine"})
 		if got := contents(t, open(t, m.fs, "f", file.Read)); string(got) != "mine" {
 			t.Errorf("the mount reads %q", got)
@@ -447,7 +447,7 @@ func TestAFileThatKeepsFailingIsSavedInLostAndFound(t *testing.T) {
 				return ashlar.E("write", ashlar.IO, "", nil)
 			})
 			err = spool.NewRecovery(s, slog.New(slog.DiscardHandler)).Run(ctx, p, p.Client)
-			p.Lose()
+			p.Expire()
 		}
 		if attempts == 1 {
 			t.Error("the first failure was final")

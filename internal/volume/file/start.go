@@ -2,7 +2,7 @@ package file
 
 import (
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -26,7 +26,7 @@ func (h *Handle) StartRead(p []byte, off uint64, then func(n int, ok bool)) bool
 	}
 	from := i.source(t)
 	right := func() bool { return i.source(i.fs.term.Load()) == from }
-	part := names.Span{Off: off, End: off + uint64(len(p))}
+	part := metacache.Span{Off: off, End: off + uint64(len(p))}
 	i.caches.reads.begin(part)
 	if h.flags&Direct == 0 {
 		if off == 0 {
@@ -64,7 +64,7 @@ func (i *inode) plainly(off, n uint64) (*Ref, uint64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	size := i.size()
-	if off >= size || i.known.ref == nil || i.runs.left > 0 || i.dirty.bytes > 0 {
+	if off >= size || i.known.ref == nil || i.writebacks.left > 0 || i.dirty.bytes > 0 {
 		return nil, 0
 	}
 	return i.known.ref, min(n, size-off)

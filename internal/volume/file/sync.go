@@ -79,13 +79,13 @@ func (i *inode) commitActive(ctx context.Context, ofSync bool) error {
 	}
 }
 
-// overQuota gives up what has no room since others wrote: the file keeps the size
+// overQuota gives up what has no space since others wrote: the file keeps the size
 // that the leader knows, and who has it open is told. If it was closed meanwhile it is
 // to be committed again.
 func (i *inode) overQuota(m *wire.Commit, closed bool, err error) (again bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.unsaved.aside > 0 && !closed {
+	if i.unsaved.reserved > 0 && !closed {
 		return true
 	}
 	if m.Size <= i.known.attr.Size || i.unsaved.end != m.Size {
@@ -110,15 +110,15 @@ func (i *inode) uncommitted(ofSync bool) (m *wire.Commit, committed func()) {
 	// Written since the flush: once that is in the object, the version has to
 	// rise again. Until then the size does not tell of it: should this client be
 	// lost, others would find zeros there.
-	all, end := i.runs.left == 0 && i.dirty.bytes == 0, i.unsaved.end
+	all, end := i.writebacks.left == 0 && i.dirty.bytes == 0, i.unsaved.end
 	if !all {
-		end = min(end, i.unsaved.there, i.unsaved.flushed) // runs finish in any order
+		end = min(end, i.unsaved.there, i.unsaved.flushed) // writebacks finish in any order
 	}
 	if i.unsaved.torn {
 		end = min(end, i.unsaved.tornAt)
 	}
 	m = &wire.Commit{Inode: i.id, Layer: i.known.ref.Layer, Gen: i.known.ref.Gen, Size: end, Mtime: i.unsaved.mtime, Set: i.unsaved.set}
-	if i.unsaved.aside > 0 {
+	if i.unsaved.reserved > 0 {
 		m.Set.Valid |= wire.CommitClosed
 	}
 	provisional := i.commitProvisionally(m, all, ofSync)
@@ -131,7 +131,7 @@ func (i *inode) uncommitted(ofSync bool) (m *wire.Commit, committed func()) {
 			i.committedProvisionally(m, all, seq)
 		} else if i.unsaved.seq == seq && all { // otherwise the next one tells the times again, too
 			i.unsaved.forget()
-			i.free()
+			i.releaseSpace()
 		}
 	}
 }
@@ -216,7 +216,7 @@ func (i *inode) sync(ctx context.Context, dataOnly bool, foreign uint64) error {
 	return g.Wait()
 }
 
-// syncObject syncs all groups of the object and notes that plain runs are
+// syncObject syncs all groups of the object and notes that plain writebacks are
 // covered.
 func (i *inode) syncObject(ctx context.Context, size, plain, foreign uint64) error {
 	if size > 0 {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 )
 
 // term is the time of one session. What was begun under a lease is only done
@@ -29,13 +29,13 @@ func (fs *FS) nextTerm() {
 }
 
 // useIn is use for what changes data, and tells in which term that may be done.
-func (fs *FS) useIn(ctx context.Context, i *inode, a names.Demand) (t *term, end func(), err error) {
+func (fs *FS) useIn(ctx context.Context, i *inode, a metacache.Demand) (t *term, end func(), err error) {
 	for {
 		t = fs.term.Load() // before the session's lease is looked at
 		end, err = i.use(ctx, a)
 		if a := masterconn.ActingIn(ctx); err == nil && a != nil && a.Host != fs.o.Meta.Session() {
 			end()
-			return nil, nil, names.ErrSessionLost // the tenant may have gone on elsewhere
+			return nil, nil, metacache.ErrSessionExpired // the tenant may have gone on elsewhere
 		}
 		if err != nil || fs.term.Load() == t {
 			return t, end, err
@@ -47,7 +47,7 @@ func (fs *FS) useIn(ctx context.Context, i *inode, a names.Demand) (t *term, end
 // within does what changes data in the object at once, until the term is over.
 func (t *term) within(ctx context.Context, f func(context.Context) error) error {
 	if t.ctx.Err() != nil {
-		return names.ErrSessionLost
+		return metacache.ErrSessionExpired
 	}
 	in, cancel := context.WithCancel(t.ctx)
 	if d, ok := ctx.Deadline(); ok {
@@ -57,7 +57,7 @@ func (t *term) within(ctx context.Context, f func(context.Context) error) error 
 	defer context.AfterFunc(ctx, cancel)()
 	err := f(in)
 	if err != nil && t.ctx.Err() != nil {
-		return names.ErrSessionLost
+		return metacache.ErrSessionExpired
 	}
 	return err
 }

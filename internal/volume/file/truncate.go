@@ -6,7 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -19,7 +19,7 @@ type lateTruncations struct {
 // guard returns the error of a request that sets a file's size. If the request may
 // still take effect, later changes of the file wait until its outcome is known (I-7).
 func (t *lateTruncations) guard(ctx context.Context, ino ashlar.Inode, err error) error {
-	if err == nil || !names.Unsure(ctx, err) {
+	if err == nil || !metacache.Unsure(ctx, err) {
 		return err
 	}
 	known := make(chan struct{})
@@ -43,7 +43,7 @@ func (fs *FS) AwaitTruncation(ctx context.Context, ino ashlar.Inode) error {
 			fs.Doubt(ino) // the kernel may have cached the old content again
 			return nil
 		}
-		if err != nil && !names.Unsure(ctx, err) {
+		if err != nil && !metacache.Unsure(ctx, err) {
 			return err
 		}
 		if err := fs.work.Pause(ctx, &pause); err != nil {

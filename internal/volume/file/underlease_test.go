@@ -12,14 +12,14 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Nothing is moved into a directory that was removed, also under leases.
 func TestNothingIsMovedIntoARemovedDirectory(t *testing.T) {
 	c := filetest.New()
-	fs, _ := journaling(t, c)
+	fs, _ := buffering(t, c)
 	d, err := fs.Make(ctx, root, dirNamed(fs.Root(), "d"))
 	ok(t, err)
 	ok(t, create(t, fs, "f").Close(ctx))
@@ -37,13 +37,13 @@ func TestNothingIsMovedIntoARemovedDirectory(t *testing.T) {
 // Who makes more files than leases may be held goes on: the deadlock of the first release
 // was that the leases to be given back were looked for while they were being changed.
 func TestMoreFilesAreMadeThanLeasesMayBeHeld(t *testing.T) {
-	fs, _ := journaling(t, filetest.New())
+	fs, _ := buffering(t, filetest.New())
 	d, err := fs.Make(ctx, root, dirNamed(fs.Root(), "d"))
 	ok(t, err)
-	for k := range names.LeasesMax + 10 {
+	for k := range metacache.LeasesMax + 10 {
 		_, err := fs.Make(ctx, root, &wire.Make{Parent: d.Inode, Name: fmt.Sprint(k), Type: ashlar.TypeFile, Exclusive: true})
 		ok(t, err)
-		if k%names.JournalWaiting == 0 {
+		if k%metacache.BufferedChangesMax == 0 {
 			ok(t, fs.SyncNames(ctx)) // otherwise the leader makes them
 		}
 	}
@@ -53,7 +53,7 @@ func TestMoreFilesAreMadeThanLeasesMayBeHeld(t *testing.T) {
 // asked for.
 func TestEveryKindOfNameIsChangedUnderLeases(t *testing.T) {
 	c := filetest.New()
-	fs, _ := journaling(t, c)
+	fs, _ := buffering(t, c)
 	dirs := make([]ashlar.Inode, 3)
 	for k, parent := range []ashlar.Inode{fs.Root(), fs.Root(), 0} {
 		if parent == 0 {
@@ -112,7 +112,7 @@ func TestDirectoriesThatTwoMoveMakeNoLoop(t *testing.T) { synctest.Test(t, moveB
 
 func moveBelowEachOther(t *testing.T) {
 	c := filetest.New()
-	fs, cl := journaling(t, c)
+	fs, cl := buffering(t, c)
 	other, _ := newFS(c)
 	own, err := fs.Make(ctx, root, dirNamed(fs.Root(), "own"))
 	ok(t, err)
@@ -167,7 +167,7 @@ func moveBelowEachOther(t *testing.T) {
 // mount has just set.
 func TestOthersFindExtendedAttributesThatWereSetUnderLeases(t *testing.T) {
 	c := filetest.New()
-	fs, _ := journaling(t, c)
+	fs, _ := buffering(t, c)
 	other, _ := newFS(c)
 	f, err := fs.Make(ctx, root, &wire.Make{Parent: fs.Root(), Name: "f", Type: ashlar.TypeFile, Exclusive: true})
 	ok(t, err)

@@ -7,15 +7,15 @@ import (
 
 // unsaved is what was written to a file here and is not committed. inode.mu guards it.
 type unsaved struct {
-	changed bool
-	end     uint64      // of the furthest write
-	there   uint64      // end of the furthest in the object
-	flushed uint64      // end at the start of the last finished flush: no earlier write is missing below it
-	mtime   int64       // of the last
-	seq     uint64      // counts writes
-	set     wire.Behind // times set here
-	aging   bool        // the flush timer is set
-	aside   uint64      // of the allowance: it was closed, and is not written
+	changed  bool
+	end      uint64      // of the furthest write
+	there    uint64      // end of the furthest in the object
+	flushed  uint64      // end at the start of the last finished flush: no earlier write is missing below it
+	mtime    int64       // of the last
+	seq      uint64      // counts writes
+	set      wire.Behind // times set here
+	aging    bool        // the flush timer is set
+	reserved uint64      // of the reservation: it was closed, and is not written
 
 	// torn says that something from tornAt on could not be written: the size that is
 	// committed does not go beyond, until somebody who was told writes on.
@@ -44,7 +44,7 @@ func (u *unsaved) resetEnd() { u.end, u.there, u.flushed = 0, 0, 0 }
 func (u *unsaved) forget() { u.changed, u.end, u.set.Valid = false, 0, 0 }
 
 // tear notes that what was written at off, beyond the end that the leader knows, is missing:
-// the file ends there, as it does on ext4 when there is no room.
+// the file ends there, as it does on ext4 when there is no space.
 func (u *unsaved) tear(off uint64) {
 	if !u.torn || off < u.tornAt {
 		u.torn, u.tornAt = true, off

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 )
 
 // If a cached write begins within a page that the kernel has not read, the kernel sends the rest of that
@@ -30,7 +30,7 @@ var writeCalls = append(map[string][]int{
 // mayBeSplit reports whether a request may be the first part of an append.
 func mayBeSplit(h *openFile, in *fuse.WriteIn) bool {
 	n := uint64(in.Size)
-	return in.Flags&unix.O_APPEND != 0 && !h.Bypasses() && n < names.PageSize && (in.Offset+n)%names.PageSize == 0
+	return in.Flags&unix.O_APPEND != 0 && !h.Bypasses() && n < metacache.PageSize && (in.Offset+n)%metacache.PageSize == 0
 }
 
 // splitAppends has the appends whose second part may follow. The kernel allows one for each file.

@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// df(1) looks at every mount: at its root, and at how much room there is. It does not
+// df(1) looks at every mount: at its root, and at how much space there is. It does not
 // wait for a cluster that is away, but is told what was known last. So is whoever else
 // asks for that; all other requests wait, and what they are told is right.
 
@@ -20,15 +20,15 @@ const (
 	// it is looked then whether the session's lease holds.
 	awayAfter = time.Second
 	awayLook  = 100 * time.Millisecond
-	// roomsMax is how many directories are remembered that somebody asked about.
-	roomsMax = 256
+	// spacesMax is how many directories are remembered that somebody asked about.
+	spacesMax = 256
 )
 
-// lately is what was known last of the root and of room, by the directory asked about.
-type lately struct {
-	mu    sync.Mutex
-	root  ashlar.Attr
-	rooms map[ashlar.Inode]wire.StatFSReply
+// lastKnown is what was known last of the root and of space, by the directory asked about.
+type lastKnown struct {
+	mu     sync.Mutex
+	root   ashlar.Attr
+	spaces map[ashlar.Inode]wire.StatFSReply
 }
 
 // unlessAway returns a context that ends when the masters are away.
@@ -57,14 +57,14 @@ func (f *filesystem) getAttr(h *fuse.InHeader) (ashlar.Attr, error) {
 		last := f.dropped.last(ino)
 		a, err := f.fs.GetAttr(ctx, f.cred(h), ino)
 		if err == nil {
-			f.settleSize(h, &a, last)
+			f.awaitSize(h, &a, last)
 		}
-		return f.gone.visit(ctx, ino, a, err)
+		return f.gone.fallBack(ctx, ino, a, err)
 	}
 	ctx, cancel = f.unlessAway(ctx)
 	defer cancel()
 	a, err := f.fs.GetAttr(ctx, f.cred(h), ino)
-	l := &f.lately
+	l := &f.lastKnown
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
@@ -75,27 +75,27 @@ func (f *filesystem) getAttr(h *fuse.InHeader) (ashlar.Attr, error) {
 	return a, err
 }
 
-// room returns how much room there is in a directory.
-func (f *filesystem) room(c ashlar.Cred, ino ashlar.Inode) (wire.StatFSReply, error) {
+// freeSpace returns how much space there is in a directory.
+func (f *filesystem) freeSpace(c ashlar.Cred, ino ashlar.Inode) (wire.StatFSReply, error) {
 	ctx, cancel := f.context()
 	defer cancel()
 	ctx, cancel = f.unlessAway(ctx)
 	defer cancel()
 	s, err := f.fs.StatSpace(ctx, c, ino)
-	l := &f.lately
+	l := &f.lastKnown
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
-		if l.rooms == nil || len(l.rooms) >= roomsMax {
-			l.rooms = map[ashlar.Inode]wire.StatFSReply{f.fs.Root(): l.rooms[f.fs.Root()]}
+		if l.spaces == nil || len(l.spaces) >= spacesMax {
+			l.spaces = map[ashlar.Inode]wire.StatFSReply{f.fs.Root(): l.spaces[f.fs.Root()]}
 		}
-		l.rooms[ino] = s
+		l.spaces[ino] = s
 		return s, nil
 	}
-	if old, ok := l.rooms[ino]; ok && ctx.Err() != nil {
+	if old, ok := l.spaces[ino]; ok && ctx.Err() != nil {
 		return old, nil
 	}
-	if old := l.rooms[f.fs.Root()]; old.Total > 0 && ctx.Err() != nil {
+	if old := l.spaces[f.fs.Root()]; old.Total > 0 && ctx.Err() != nil {
 		return old, nil
 	}
 	return s, err

@@ -198,18 +198,18 @@ func (f *filesystem) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (ui
 		return 0, fuse.EBADF
 	}
 	if end := in.Offset + uint64(len(data)); in.Offset < ashlar.FileSizeMax && end > ashlar.FileSizeMax {
-		data = data[:ashlar.FileSizeMax-in.Offset] // as much as there is room for
+		data = data[:ashlar.FileSizeMax-in.Offset] // as much as there is space for
 	}
 	ctx, cancel := f.context()
 	defer cancel()
 	drops := h.Drops()
 	if in.WriteFlags&writeFromCache == 0 {
 		defer f.splits.take(h.Inode()).end()
-		room, err := h.Room(ctx, in.Offset, uint64(len(data)))
+		fit, err := h.FitQuota(ctx, in.Offset, uint64(len(data)))
 		if err != nil {
 			return 0, f.status("write", err)
 		}
-		data = data[:room]
+		data = data[:fit]
 		if err := f.killPrivileges(ctx, h, &in.InHeader, in.WriteFlags&writeKillPriv != 0, in.Offset, uint64(len(data))); err != nil {
 			return 0, f.status("write", err)
 		}

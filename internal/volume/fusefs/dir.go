@@ -65,7 +65,7 @@ func (f *filesystem) dirent(d *wire.DirEntry, off uint64) fuse.DirEntry {
 	return fuse.DirEntry{Name: d.Name, Ino: f.numbering.Show(d.Inode), Mode: uint32(d.Type) << 12, Off: off}
 }
 
-// readdir gives add the entries from a position on, until it has no room.
+// readdir gives add the entries from a position on, until it has no space.
 func (f *filesystem) readdir(in *fuse.ReadIn, plus bool, add func(d *wire.DirEntry, off uint64) bool) fuse.Status {
 	d, ok := f.dirs.get(in.Fh)
 	if !ok {

@@ -23,7 +23,7 @@
 //
 // # Lock order
 //
-// table.mu, shown.mu, told.mu, device.mu, below.mu, graves.mu, former.mu, moving.mu, openInodes.mu,
+// table.mu, shown.mu, recentReplies.mu, device.mu, below.mu, tombstones.mu, former.mu, moving.mu, openInodes.mu,
 // splitAppends.mu, refreshes.mu and lately.mu are leaves, and dropped.mu but for those of package file; opening comes before
 // all of them.
 package fusefs

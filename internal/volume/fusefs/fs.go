@@ -76,27 +76,27 @@ type filesystem struct {
 	fs        *file.FS
 	numbering file.Numbering
 	// server is where the kernel is told things, nil before and after the mount.
-	server    atomic.Pointer[fuse.Server]
-	files     table[*openFile]
-	dirs      table[*openDir]
-	inodes    openInodes
-	refreshes refreshes
-	splits    splitAppends
-	shown     shown
-	told      told
-	missed    missed
-	dropped   dropped
-	device    device
-	below     below
-	gone      graves
-	former    former
-	moving    moving
-	lately    lately
-	ended     chan struct{} // closed when the kernel asks nothing any more
-	again     again
-	streams   removedStreams
-	deleters  deleters
-	makers    sync.Map // by inode, the thread that has made a file that was never closed
+	server        atomic.Pointer[fuse.Server]
+	files         table[*openFile]
+	dirs          table[*openDir]
+	inodes        openInodes
+	refreshes     refreshes
+	splits        splitAppends
+	shown         shown
+	recentReplies recentReplies
+	missed        missed
+	dropped       dropped
+	device        device
+	below         below
+	gone          tombstones
+	former        former
+	moving        moving
+	lastKnown     lastKnown
+	ended         chan struct{} // closed when the kernel asks nothing any more
+	again         again
+	streams       removedStreams
+	deleters      deleters
+	makers        sync.Map // by inode, the thread that has made a file that was never closed
 }
 
 // String names the file system in the kernel's list of mounts.
@@ -126,9 +126,9 @@ func (f *filesystem) node(ino ashlar.Inode) uint64 {
 	return uint64(ino)
 }
 
-// inode is the inverse of node, of a twin's too.
+// inode is the inverse of node, of a shadow's too.
 func (f *filesystem) inode(node uint64) ashlar.Inode {
-	return ashlar.Inode(f.node(ashlar.Inode(node &^ twin))) // the exchange is its own inverse
+	return ashlar.Inode(f.node(ashlar.Inode(node &^ shadowBit))) // the exchange is its own inverse
 }
 
 // context returns the context of one request.

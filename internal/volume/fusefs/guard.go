@@ -41,9 +41,9 @@ const (
 	guardDismissed = "dismissed"
 	// guardSignal is what the guard gets when the thread that started it ends.
 	guardSignal = syscall.SIGUSR1
-	// guardPatience is how long a thread may take from the signal to its end.
-	guardPatience = 10 * time.Second
-	guardLook     = 10 * time.Millisecond
+	// guardTimeout is how long a thread may take from the signal to its end.
+	guardTimeout = 10 * time.Second
+	guardLook    = 10 * time.Millisecond
 )
 
 // Guard starts the guard of a mount, which ends with this process, or when the
@@ -133,7 +133,7 @@ func RunGuard() (task []byte, err error) {
 			}
 			return task, nil
 		case <-killed:
-			for began := time.Now(); !ending && time.Since(began) < guardPatience; <-time.After(guardLook) {
+			for began := time.Now(); !ending && time.Since(began) < guardTimeout; <-time.After(guardLook) {
 				ending = isGone(thread)
 			}
 		}

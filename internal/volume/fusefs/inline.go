@@ -10,7 +10,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 )
 
 // Most of what the kernel asks is known here, or is this mount's to change. The
@@ -114,7 +114,7 @@ func (d *requests) known(r *request) bool {
 	case opListXAttr:
 		return f.fs.KnowsXattrs(ino)
 	case opSetXAttr:
-		small := (*fuse.SetXAttrIn)(unsafe.Pointer(h)).Size <= names.XattrMax
+		small := (*fuse.SetXAttrIn)(unsafe.Pointer(h)).Size <= metacache.XattrMax
 		return small && (!f.o.NameSync || f.byMaker(h)) && f.fs.Changes(ino, "") && f.fs.KnowsXattrs(ino)
 	case opReadDir, opReadDirPlus:
 		return f.fs.Lists(ino, readdirBatch)
@@ -143,10 +143,10 @@ func (d *requests) known(r *request) bool {
 		return status.Ok() && o.LocksAtOnce(&l)
 	case opFlush:
 		o, ok := f.files.get((*fuse.FlushIn)(unsafe.Pointer(h)).Fh)
-		return ok && (!f.o.CloseSync || !o.IsWrite()) && o.Settled()
+		return ok && (!f.o.CloseSync || !o.IsWrite()) && o.ClosesAtOnce()
 	case opRelease:
 		o, ok := f.files.get((*fuse.ReleaseIn)(unsafe.Pointer(h)).Fh)
-		return ok && o.Settled()
+		return ok && o.ClosesAtOnce()
 	}
 	return false
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -87,7 +87,7 @@ func (f *filesystem) removeName(ctx context.Context, by *fuse.InHeader, name str
 			restored = f.restoreStreams(ctx, cred, s)
 		}
 	}
-	a, err := f.fs.Remove(names.WithDeleter(ctx, f.deleters.of(by.Pid, parent, name)), cred, parent, name, isDir)
+	a, err := f.fs.Remove(metacache.WithDeleter(ctx, f.deleters.of(by.Pid, parent, name)), cred, parent, name, isDir)
 	if err != nil {
 		for _, stream := range restored {
 			_ = f.fs.RemoveXattr(ctx, cred, s.inode, stream) // the caller gets the error of the deletion

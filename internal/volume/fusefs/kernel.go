@@ -38,8 +38,8 @@ import (
 // less to do, although the kernel asks for names of other directories, too.
 const namesMax = 256
 
-// namesPatience is how long that may take.
-const namesPatience = 2 * time.Millisecond
+// namesTimeout is how long that may take.
+const namesTimeout = 2 * time.Millisecond
 
 // drop makes the kernel drop data that it holds of an inode or, with 0, all;
 // it is file.Options.Drop.
@@ -56,12 +56,12 @@ func (f *filesystem) drop(ino ashlar.Inode, off, n uint64) {
 	}
 	f.dropNames(ino)
 	f.dropNamesTo(ino)
-	if f.dropData(ino, 0, 0) != fuse.ENOENT || !f.told.lately(ino) {
+	if f.dropData(ino, 0, 0) != fuse.ENOENT || !f.recentReplies.lastKnown(ino) {
 		return
 	}
-	tick := time.NewTicker(toldPause)
+	tick := time.NewTicker(recentReplyPause)
 	defer tick.Stop()
-	for f.told.lately(ino) && f.dropData(ino, 0, 0) == fuse.ENOENT { // it is being told of it just now
+	for f.recentReplies.lastKnown(ino) && f.dropData(ino, 0, 0) == fuse.ENOENT { // it is being told of it just now
 		<-tick.C
 	}
 }
@@ -98,13 +98,13 @@ func (f *filesystem) dropSome(dir ashlar.Inode, names map[string]shownName, busy
 	}()
 	// The lock may also be held by somebody of whom nothing is known here yet: by
 	// a rename that waits for the lock of its other directory.
-	patience := time.NewTimer(namesPatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(namesTimeout)
+	defer timeout.Stop()
 	select {
 	case <-done:
 		return
 	case <-busy:
-	case <-patience.C:
+	case <-timeout.C:
 	}
 	if f.newEpoch() {
 		return
@@ -120,7 +120,7 @@ func (f *filesystem) dropSome(dir ashlar.Inode, names map[string]shownName, busy
 // and holds it for as long as before. Both directories must be under change.
 func (f *filesystem) moved(a *ashlar.Attr, from, to place, exchange bool) {
 	if f.former.forget(a.Inode) {
-		f.dropAttr(a.Inode) // the kernel may have moved a twin, and changed the times of that
+		f.dropAttr(a.Inode) // the kernel may have moved a shadow, and changed the times of that
 	}
 	n, held := f.shown.move(from, to, exchange)
 	if held && f.fs.View().Leads(to.dir, to.name, a.Inode) {
@@ -139,25 +139,25 @@ func (f *filesystem) dropEach(dir ashlar.Inode, names map[string]shownName) {
 	if s == nil {
 		return
 	}
-	lately := map[string]time.Time{}
+	lastKnown := map[string]time.Time{}
 	last := time.Time{}
 	mounted := f.below.found()
 	for name, n := range names { // ENOENT: it does not hold that any more
 		keep := mounted || n.dir || f.fs.IsOpen(n.ino)
 		if !keep || !f.device.expire(f.node(dir), name) {
 			s.EntryNotify(f.node(dir), name)
-		} else if at := began.Add(n.at); time.Since(at) < toldFor {
-			lately[name] = at
+		} else if at := began.Add(n.at); time.Since(at) < recentReplyAge {
+			lastKnown[name] = at
 			if at.After(last) {
 				last = at
 			}
 		}
 	}
-	if len(lately) == 0 {
+	if len(lastKnown) == 0 {
 		return
 	}
 	again := func() {
-		for name := range lately {
+		for name := range lastKnown {
 			f.device.expire(f.node(dir), name)
 		}
 	}
@@ -165,7 +165,7 @@ func (f *filesystem) dropEach(dir ashlar.Inode, names map[string]shownName) {
 		<-time.After(wait)
 		again()
 	}
-	time.AfterFunc(toldFor, again)
+	time.AfterFunc(recentReplyAge, again)
 }
 
 // newEpoch has the kernel ask again for every name, if it can and there is nothing
@@ -191,35 +191,35 @@ func (f *filesystem) dropAttr(ino ashlar.Inode) fuse.Status {
 	return s.InodeNotify(f.node(ino), -1, 0)
 }
 
-// told is what inodes the kernel was told of lately. Of one that it does not
+// recentReplies is what inodes the kernel was told of lately. Of one that it does not
 // know yet it can drop nothing, and then takes in what it is being told.
-type told struct {
+type recentReplies struct {
 	mu sync.Mutex
 	m  map[ashlar.Inode]time.Time
 }
 
 const (
-	// toldFor is how long an answer may take from here to the kernel.
-	toldFor = 100 * time.Millisecond
+	// recentReplyAge is how long an answer may take from here to the kernel.
+	recentReplyAge = 100 * time.Millisecond
 	// answerTime is how long it takes as a rule.
 	answerTime = time.Millisecond
-	// toldPause is the pause before the kernel is told again to drop it.
-	toldPause = time.Millisecond
-	// toldMax is how many inodes are remembered before old ones are looked for.
-	toldMax = 1024
+	// recentReplyPause is the pause before the kernel is told again to drop it.
+	recentReplyPause = time.Millisecond
+	// recentRepliesMax is how many inodes are remembered before old ones are looked for.
+	recentRepliesMax = 1024
 )
 
 // add notes that the kernel is about to be told of an inode.
-func (t *told) add(ino ashlar.Inode) {
+func (t *recentReplies) add(ino ashlar.Inode) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.m == nil {
 		t.m = map[ashlar.Inode]time.Time{}
 	}
-	if n := len(t.m); n >= toldMax && n&(n-1) == 0 {
+	if n := len(t.m); n >= recentRepliesMax && n&(n-1) == 0 {
 		for k, at := range t.m {
-			if now.Sub(at) > toldFor {
+			if now.Sub(at) > recentReplyAge {
 				delete(t.m, k)
 			}
 		}
@@ -228,18 +228,18 @@ func (t *told) add(ino ashlar.Inode) {
 }
 
 // forgotten notes that the kernel had taken in all it was told.
-func (t *told) forgotten(ino ashlar.Inode) {
+func (t *recentReplies) forgotten(ino ashlar.Inode) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.m, ino)
 }
 
-// lately tells whether the kernel may not have taken in yet what it was told.
-func (t *told) lately(ino ashlar.Inode) bool {
+// lastKnown tells whether the kernel may not have taken in yet what it was told.
+func (t *recentReplies) lastKnown(ino ashlar.Inode) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at, ok := t.m[ino]
-	return ok && time.Since(at) < toldFor
+	return ok && time.Since(at) < recentReplyAge
 }
 
 // keepAttr is how long the kernel may keep an inode's attributes. Those that the
@@ -270,7 +270,7 @@ func (f *filesystem) keepNewAttr(v file.View, a *ashlar.Attr) time.Duration {
 	if !current(v, a) {
 		return 0
 	}
-	f.told.add(a.Inode)
+	f.recentReplies.add(a.Inode)
 	if !current(v, a) {
 		return 0
 	}

@@ -60,7 +60,7 @@ func (n *Filesystem) Mount(fs *file.FS) (*Mount, error) {
 		return nil, err
 	}
 	dir = mountPoint(dir)
-	if _, err := f.room(ashlar.Cred{Checked: true}, fs.Root()); err != nil { // df may ask when no master answers
+	if _, err := f.freeSpace(ashlar.Cred{Checked: true}, fs.Root()); err != nil { // df may ask when no master answers
 		return nil, fmt.Errorf("cannot mount %s: %w", dir, err)
 	}
 	ctx, cancel := f.context()
@@ -149,7 +149,7 @@ func (m *Mount) Unmount() (busy bool, err error) {
 	if os.Geteuid() != 0 {
 		return false, m.server.Unmount()
 	}
-	m.f.moving.settle()
+	m.f.moving.awaitIdle()
 	err = unix.Unmount(m.dir, 0)
 	if errors.Is(err, unix.EBUSY) {
 		busy = true

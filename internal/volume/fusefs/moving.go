@@ -39,16 +39,16 @@ type movingTo struct {
 }
 
 const (
-	// movingPatience is how long the kernel may take for that. Somebody may have the
+	// movingTimeout is how long the kernel may take for that. Somebody may have the
 	// directory locked who waits for the one that renames.
-	movingPatience = 100 * time.Millisecond
+	movingTimeout = 100 * time.Millisecond
 	// movingPause is the pause before it is asked again if a lock was taken just then.
 	movingPause = time.Millisecond
 )
 
-// settle waits until this process has nothing open in the mount, which would be busy.
-func (m *moving) settle() {
-	for end := time.Now().Add(2 * movingPatience); time.Now().Before(end); <-time.After(movingPause) {
+// awaitIdle waits until this process has nothing open in the mount, which would be busy.
+func (m *moving) awaitIdle() {
+	for end := time.Now().Add(2 * movingTimeout); time.Now().Before(end); <-time.After(movingPause) {
 		if m.looks.TryLock() {
 			m.looks.Unlock()
 			return
@@ -91,11 +91,11 @@ func (f *filesystem) moveAhead(d wire.Moving) {
 			f.o.Logger.Debug("cannot notify the kernel that a directory was moved; processes inside it may see its old path", "inode", d.Inode, "err", err)
 		}
 	}()
-	patience := time.NewTimer(cmp.Or(f.o.MoveTimeout, movingPatience))
-	defer patience.Stop()
+	timeout := time.NewTimer(cmp.Or(f.o.MoveTimeout, movingTimeout))
+	defer timeout.Stop()
 	select {
 	case <-done:
-	case <-patience.C:
+	case <-timeout.C:
 	}
 }
 
@@ -111,7 +111,7 @@ func (f *filesystem) lookAhead(to movingTo) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer f.moving.begin(uint32(unix.Gettid()), to)()
-	for end := time.Now().Add(cmp.Or(f.o.MoveTimeout, movingPatience)); ; <-time.After(movingPause) {
+	for end := time.Now().Add(cmp.Or(f.o.MoveTimeout, movingTimeout)); ; <-time.After(movingPause) {
 		var st unix.Stat_t
 		err := unix.Fstatat(parent, to.at.name, &st, unix.AT_SYMLINK_NOFOLLOW)
 		switch {

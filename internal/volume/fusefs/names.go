@@ -85,8 +85,8 @@ func (f *filesystem) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, ou
 		return fuse.OK
 	}
 	status := f.entry(h, "lookup", f.inode(h.NodeId), name, out, a, err)
-	if err == nil && name != "." && f.twinned(ctx, h.Pid, place{f.inode(h.NodeId), name}, &a) {
-		out.NodeId |= twin
+	if err == nil && name != "." && f.needsShadow(ctx, h.Pid, place{f.inode(h.NodeId), name}, &a) {
+		out.NodeId |= shadowBit
 		out.SetEntryTimeout(0)
 		out.SetAttrTimeout(0)
 	}
@@ -94,8 +94,8 @@ func (f *filesystem) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, ou
 }
 
 func (f *filesystem) Forget(node, _ uint64) {
-	if !isTwin(node) {
-		f.told.forgotten(f.inode(node))
+	if !isShadow(node) {
+		f.recentReplies.forgotten(f.inode(node))
 	}
 }
 
@@ -115,7 +115,7 @@ func (f *filesystem) attr(by *fuse.InHeader, op string, out *fuse.AttrOut, a ash
 	}
 	f.fs.Shown(&a)
 	f.fill(&out.Attr, &a)
-	if !isTwin(by.NodeId) {
+	if !isShadow(by.NodeId) {
 		out.SetTimeout(f.keepShownAttr(f.fs.View(), &a))
 	}
 	return fuse.OK
@@ -241,9 +241,9 @@ func (f *filesystem) remove(op string, h *fuse.InHeader, name string, dir bool) 
 	ctx, cancel := f.context()
 	defer cancel()
 	defer f.shown.change(f.inode(h.NodeId))()
-	defer f.gone.dig()()
+	defer f.gone.beginRemoval()()
 	a, err := f.removeName(ctx, h, name, dir)
-	f.gone.bury(&a)
+	f.gone.add(&a)
 	return f.unnamed(h, op, f.named(ctx, h, err))
 }
 
@@ -261,7 +261,7 @@ func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name stri
 	from, to := f.inode(in.NodeId), f.inode(in.Newdir)
 	defer f.shown.change(from)()
 	defer f.shown.change(to)()
-	defer f.gone.dig()()
+	defer f.gone.beginRemoval()()
 	m := wire.Rename{OldParent: from, OldName: old, NewParent: to, NewName: name, Flags: in.Flags}
 	a, replaced, err := f.fs.Rename(ctx, f.cred(&in.InHeader), &m)
 	exchange := in.Flags&wire.RenameExchange != 0
@@ -270,7 +270,7 @@ func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name stri
 		across.Flags |= wire.RenameAcrossQuotas
 		a, replaced, err = f.fs.Rename(ctx, f.cred(&in.InHeader), &across)
 	}
-	f.gone.bury(&replaced)
+	f.gone.add(&replaced)
 	if err == nil {
 		f.moved(&a, place{from, old}, place{to, name}, exchange)
 	}
@@ -283,7 +283,7 @@ func (f *filesystem) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { retur
 // StatFs implements fuse.RawFileSystem. Under a quota it tells of that, as ext4 and
 // XFS do in a directory with a project quota.
 func (f *filesystem) StatFs(_ <-chan struct{}, h *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
-	s, err := f.room(f.cred(h), f.inode(h.NodeId))
+	s, err := f.freeSpace(f.cred(h), f.inode(h.NodeId))
 	if err != nil {
 		return f.refused(h, "statfs", err)
 	}

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 )
 
 // When the kernel accepts another size, it afterwards zeroes the rest of the page at that size
@@ -72,7 +72,7 @@ func (f *filesystem) fetchSize(fd int, ino ashlar.Inode, sync int, fetched func(
 	if fetched(); err != nil {
 		return 0, err
 	}
-	if a, ok := f.fs.Known(ino); st.Size%names.PageSize != 0 && (!ok || a.Size != st.Size || f.dropped.last(ino) != last) {
+	if a, ok := f.fs.Known(ino); st.Size%metacache.PageSize != 0 && (!ok || a.Size != st.Size || f.dropped.last(ino) != last) {
 		f.dropData(ino, st.Size, 1)
 	}
 	return st.Size, nil

@@ -259,7 +259,7 @@ func (d *requests) answer(r *request) {
 	defer d.under.Done()
 	defer r.free()
 	h := r.header()
-	if isTwin(h.NodeId) && !onlyLooks(h.Opcode) {
+	if isShadow(h.NodeId) && !onlyLooks(h.Opcode) {
 		d.reply(r, 0, d.f.walkAgain(h.NodeId))
 		return
 	}
@@ -309,7 +309,7 @@ func (f *filesystem) crash(reason any) fuse.Status {
 	panic(reason)
 }
 
-// payload returns room for the part of an answer that has the size asked for: the same
+// payload returns space for the part of an answer that has the size asked for: the same
 // again for a read that could not be begun.
 func (r *request) payload(n uint32) []byte {
 	if r.data == nil {

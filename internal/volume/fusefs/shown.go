@@ -111,7 +111,7 @@ func (s *shown) tidy(ino ashlar.Inode, d *shownDir) {
 }
 
 // add notes a name that the kernel is about to be told for a while, and tells whether
-// there was room for it.
+// there was space for it.
 func (s *shown) add(dir ashlar.Inode, name string, a *ashlar.Attr, d time.Duration) bool {
 	now := time.Since(began)
 	s.mu.Lock()

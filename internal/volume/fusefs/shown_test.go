@@ -10,7 +10,7 @@ import (
 )
 
 // What the kernel may hold is remembered until it has forgotten it, and so it is told
-// no more than there is room for.
+// no more than there is space for.
 func TestNamesThatTheKernelHoldsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := shown{swept: time.Since(began)}

@@ -34,14 +34,14 @@ const (
 	// droppedMax is how many inodes are remembered before those that are not open are
 	// looked for.
 	droppedMax = 1024
-	// sizePatience is how long the kernel may take to have a size. It takes none in while a
+	// sizeTimeout is how long the kernel may take to have a size. It takes none in while a
 	// write through this mount makes the file longer (FUSE_I_SIZE_UNSTABLE).
-	sizePatience = 100 * time.Millisecond
+	sizeTimeout = 100 * time.Millisecond
 	// sizePause is the pause before it is asked again.
 	sizePause = time.Millisecond
-	// shrinkPatience is how long a read waits for the kernel to learn of a truncation. A recall of the
+	// shrinkTimeout is how long a read waits for the kernel to learn of a truncation. A recall of the
 	// lease waits for that read, and warns after names.DropMax.
-	shrinkPatience = 2 * time.Second
+	shrinkTimeout = 2 * time.Second
 )
 
 // add notes that the kernel is about to be told to drop an inode.
@@ -69,8 +69,8 @@ func (d *dropped) last(ino ashlar.Inode) uint64 {
 	return d.m[ino]
 }
 
-// settled notes that the kernel has the size of an inode, if no other drop was the last.
-func (d *dropped) settled(ino ashlar.Inode, last uint64) {
+// sizeDelivered notes that the kernel has the size of an inode, if no other drop was the last.
+func (d *dropped) sizeDelivered(ino ashlar.Inode, last uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.m[ino] == last {
@@ -82,7 +82,7 @@ func (d *dropped) settled(ino ashlar.Inode, last uint64) {
 // request. It needs a file handle, and only root may open one.
 func (f *filesystem) seesSize(by *fuse.InHeader) bool {
 	_, own := f.refreshes.by(by.Pid)
-	return f.direct && !own && !isTwin(by.NodeId)
+	return f.direct && !own && !isShadow(by.NodeId)
 }
 
 // kernelSize returns the size that the kernel has cached for a descriptor of openInode.
@@ -92,9 +92,9 @@ func kernelSize(fd int) (uint64, error) {
 	return st.Size, err
 }
 
-// settleSize returns when the kernel has the size that somebody is about to be told. before
+// awaitSize returns when the kernel has the size that somebody is about to be told. before
 // is the last drop when the attributes were asked for.
-func (f *filesystem) settleSize(by *fuse.InHeader, a *ashlar.Attr, before uint64) {
+func (f *filesystem) awaitSize(by *fuse.InHeader, a *ashlar.Attr, before uint64) {
 	last := f.dropped.last(a.Inode)
 	if last == 0 || a.Type != ashlar.TypeFile || !f.fs.IsOpen(a.Inode) || !f.seesSize(by) {
 		return
@@ -104,7 +104,7 @@ func (f *filesystem) settleSize(by *fuse.InHeader, a *ashlar.Attr, before uint64
 		return
 	}
 	if last == before && current(f.fs.View(), a) {
-		f.dropped.settled(a.Inode, last)
+		f.dropped.sizeDelivered(a.Inode, last)
 	}
 }
 
@@ -119,7 +119,7 @@ func (f *filesystem) askSize(a *ashlar.Attr) error {
 	defer runtime.UnlockOSThread()
 	defer f.refreshes.begin(a.Inode, nil)()
 	told := a.Size
-	for end := time.Now().Add(sizePatience); ; <-time.After(sizePause) {
+	for end := time.Now().Add(sizeTimeout); ; <-time.After(sizePause) {
 		for range 2 {
 			if has, err := kernelSize(fd); err != nil || has == told {
 				return err
@@ -183,7 +183,7 @@ func (f *filesystem) shrinkSize(h *openFile, end uint64) error {
 			}()
 		}
 	}()
-	for deadline := time.Now().Add(shrinkPatience); time.Now().Before(deadline); <-time.After(sizePause) {
+	for deadline := time.Now().Add(shrinkTimeout); time.Now().Before(deadline); <-time.After(sizePause) {
 		if size, err := kernelSize(fd); err != nil || size <= max(end, h.Attr().Size) {
 			return err
 		}

@@ -16,7 +16,7 @@ func (f *filesystem) Statx(_ <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxO
 	}
 	f.fs.Shown(&a)
 	f.fillStatx(&out.Statx, &a)
-	if !isTwin(in.NodeId) {
+	if !isShadow(in.NodeId) {
 		out.SetTimeout(f.keepShownAttr(f.fs.View(), &a))
 	}
 	if size, ok := f.sizeBeforeWrite(&in.InHeader, &a); ok {

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 )
 
 // lockedPause is the pause between two checks whether an invalidation waits for a locked page.
@@ -16,7 +16,7 @@ const lockedPause = 200 * time.Microsecond
 // data at guess, and the file has it at off. If the two are equal, the pages may have been dropped and read
 // again before the write arrived.
 func (f *filesystem) dropWritten(h *openFile, guess, off, n uint64) {
-	page := names.PageSize
+	page := metacache.PageSize
 	last := (guess + n - 1) &^ (page - 1)
 	aroundLast := func(from, to uint64) {
 		if from < last {
@@ -42,11 +42,11 @@ func (f *filesystem) dropUnlessLocked(h *openFile, off uint64) {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		started <- uint32(unix.Gettid())
-		f.dropData(h.Inode(), off, names.PageSize)
+		f.dropData(h.Inode(), off, metacache.PageSize)
 	}()
 	thread := <-started
-	for deadline := time.Now().Add(names.DropMax); time.Now().Before(deadline); {
-		filling := h.IsFilling(off, names.PageSize) // then a read has the lock, and may bring the old data
+	for deadline := time.Now().Add(metacache.DropMax); time.Now().Before(deadline); {
+		filling := h.IsFilling(off, metacache.PageSize) // then a read has the lock, and may bring the old data
 		select {
 		case <-done:
 			return

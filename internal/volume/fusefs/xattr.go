@@ -7,7 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -24,7 +24,7 @@ func hasNot(a *ashlar.Attr, name string) bool {
 	if flag := flagOf[name]; flag != 0 {
 		return a.Flags&flag == 0
 	}
-	return a.Flags&ashlar.NoXattrs != 0 && names.IsXattr(name)
+	return a.Flags&ashlar.NoXattrs != 0 && metacache.IsXattr(name)
 }
 
 // GetXAttr implements fuse.RawFileSystem. A dest too short gets ERANGE and the

@@ -37,7 +37,7 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 	var late lateWrites
 	return late.mark(parallel(pieces, func(x *copyPiece) error {
 		q := &copyRequest{sequence: sequence{store: s, target: target{x.dst.Group, x.dst.Chunk}}, copyPiece: *x, from: from, to: to}
-		defer q.settle()
+		defer q.finish()
 		err := q.send(ctx, to, q)
 		late.note(ctx, &q.sequence, err)
 		if err == nil {

@@ -2,7 +2,7 @@
 // chunk boundaries, finds the primary of each placement group, sends data with
 // checksums and verifies what it receives, and goes on until the request is
 // done or its context ends: through changes of epoch, dead and stopped
-// primaries, and lost sessions. It does not know what a file is, keeps no data
+// primaries, and expired sessions. It does not know what a file is, keeps no data
 // and decides nothing about placement.
 //
 // # Retries
@@ -120,16 +120,16 @@ type Options struct {
 
 // Store reads and writes objects under one session.
 type Store struct {
-	masters Masters
-	rpc     *rpc.Client
-	clock   clock.Clock
-	log     *slog.Logger
-	ctx     context.Context
-	cancel  context.CancelFunc
-	tasks   sync.WaitGroup
-	ticket  chan struct{} // buffered 1: show the ticket again
-	doubted atomic.Int64  // the clock.Time when a write was last given up, or done again
-	besides besides
+	masters     Masters
+	rpc         *rpc.Client
+	clock       clock.Clock
+	log         *slog.Logger
+	ctx         context.Context
+	cancel      context.CancelFunc
+	tasks       sync.WaitGroup
+	ticket      chan struct{} // buffered 1: show the ticket again
+	doubted     atomic.Int64  // the clock.Time when a write was last given up, or done again
+	directFiles directFiles
 
 	openFile func(name string, m *wire.FilesBeside) (ChunkFile, error)
 
@@ -152,8 +152,8 @@ func New(m Masters, c *rpc.Client, o Options) *Store {
 	s := &Store{
 		masters: m, rpc: c, clock: o.Clock, log: o.Logger, ticket: make(chan struct{}, 1),
 		places: map[ashlar.PGID]*place{}, openFile: o.OpenFile,
-		besides: besides{
-			chunks: map[besideKey]*beside{}, pages: map[localread.Token]*besidePage{}, far: map[string]clock.Time{},
+		directFiles: directFiles{
+			chunks: map[directKey]*directFile{}, pages: map[localread.Token]*primaryPage{}, far: map[string]clock.Time{},
 		},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -173,7 +173,7 @@ func (s *Store) Close() {
 	s.mu.Unlock()
 	s.cancel()
 	s.tasks.Wait()
-	s.besides.sweep(true)
+	s.directFiles.sweep(true)
 }
 
 // LateWriteMax is how long after it was sent a chunkserver may accept a write. It is the lifetime of a
@@ -224,14 +224,14 @@ func (s *Store) refusedTicket() {
 
 // window returns the write window of the present session.
 func (s *Store) window(ctx context.Context) (*writes, error) {
-	id, lost, err := s.masters.WaitSession(ctx)
+	id, expired, err := s.masters.WaitSession(ctx)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.writes == nil || s.writes.session != id {
-		s.writes = &writes{session: id, lost: lost, window: masterconn.NewWindow(WritesMax, lost), abandoned: map[target]uint64{}}
+		s.writes = &writes{session: id, expired: expired, window: masterconn.NewWindow(WritesMax, expired), abandoned: map[target]uint64{}}
 	}
 	return s.writes, nil
 }

@@ -20,7 +20,7 @@ func (s *Store) ReadAt(ctx context.Context, ref *Ref, p []byte, off uint64) erro
 		return errExpired
 	}
 	s.prefetch(ref, off, uint64(len(p)))
-	if s.readDirect(ref, p, off) {
+	if s.readInProcess(ref, p, off) {
 		return nil
 	}
 	pieces, err := split(ref, p, uint64(len(p)), off, readPiece)
@@ -52,14 +52,14 @@ func (s *Store) read(ctx context.Context, ref *Ref, x *piece) error {
 	k := s.place(x.Group).known()
 	if start == x.Off && r.len == x.Len {
 		r.buf = x.data[:x.Len:x.Len]
-		if done, disk := s.readBeside(ref, k, x.Chunk, r.buf, start); done || disk.fill(r.buf) {
+		if done, disk := s.readDirect(ref, k, x.Chunk, r.buf, start); done || disk.fill(r.buf) {
 			return nil
 		}
 		return s.run(ctx, ref, x.Group, r)
 	}
 	r.buf = rpc.GetBuffer(int(r.len))
 	defer rpc.PutBuffer(r.buf)
-	if done, disk := s.readBeside(ref, k, x.Chunk, r.buf, start); !done && !disk.fill(r.buf) {
+	if done, disk := s.readDirect(ref, k, x.Chunk, r.buf, start); !done && !disk.fill(r.buf) {
 		if err := s.run(ctx, ref, x.Group, r); err != nil {
 			return err
 		}

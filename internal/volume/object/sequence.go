@@ -27,7 +27,7 @@ type target struct {
 // writes is the window of one session's data writes (I-7).
 type writes struct {
 	session ashlar.SessionID
-	lost    <-chan struct{}
+	expired <-chan struct{}
 	window  *masterconn.Window
 
 	mu sync.Mutex
@@ -99,9 +99,9 @@ func (q *sequence) take(ctx context.Context) error {
 			return nil
 		}
 		if q.under != nil && q.maybe {
-			return ashlar.E("write", ashlar.OutcomeUnknown, fmt.Sprintf("session %d", q.under.session), errSessionLost)
+			return ashlar.E("write", ashlar.OutcomeUnknown, fmt.Sprintf("session %d", q.under.session), errSessionExpired)
 		}
-		q.settle()
+		q.finish()
 		seq, err := now.begin(ctx, q.target)
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func (q *sequence) take(ctx context.Context) error {
 	}
 }
 
-var errSessionLost = errors.New("the session expired while the request was in progress")
+var errSessionExpired = errors.New("the session expired while the request was in progress")
 
 // flags says in a message's flags whether it may have arrived before.
 func (q *sequence) flags(f uint32) uint32 {
@@ -141,8 +141,8 @@ func (q *sequence) done() error {
 	return nil
 }
 
-// settle ends the sequence: from now on servers may be told to refuse it.
-func (q *sequence) settle() {
+// finish ends the sequence: from now on servers may be told to refuse it.
+func (q *sequence) finish() {
 	if q.maybe {
 		q.store.doubted.Store(int64(q.store.clock.Now()))
 	}
@@ -150,7 +150,7 @@ func (q *sequence) settle() {
 		if q.lostIn != 0 {
 			q.under.abandon(q.target, q.seq)
 		}
-		q.under.window.Settle(q.seq)
+		q.under.window.Finish(q.seq)
 		q.under, q.seq, q.maybe = nil, 0, false
 	}
 }

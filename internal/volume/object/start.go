@@ -20,8 +20,8 @@ var over = func() context.Context {
 	return ctx
 }()
 
-// errNotBeside is why a read goes to the primary after all.
-var errNotBeside = errors.New("cannot read the chunk file directly from the local disk")
+// errNotDirect is why a read goes to the primary after all.
+var errNotDirect = errors.New("cannot read the chunk file directly from the local disk")
 
 // StartRead begins ReadAt, if it takes one request that can be sent at once, and
 // tells whether it did: then is called when p is filled, or with why it is not;
@@ -39,7 +39,7 @@ func (s *Store) StartRead(ref *Ref, p []byte, off uint64, then func(error)) bool
 	if k == nil || k.addr == "" || ref.Expired(s.clock.Now()) {
 		return false
 	}
-	switch done, disk := s.readBeside(ref, k, e.Chunk, p, e.Off); {
+	switch done, disk := s.readDirect(ref, k, e.Chunk, p, e.Off); {
 	case done:
 		then(nil)
 		return true
@@ -49,7 +49,7 @@ func (s *Store) StartRead(ref *Ref, p []byte, off uint64, then func(error)) bool
 				then(nil)
 				return
 			}
-			then(errNotBeside)
+			then(errNotDirect)
 		})
 		return true
 	}

@@ -14,7 +14,7 @@ import (
 // once it has returned. If it fails, parts of p may be stored, and parts may
 // be stored later, but none after a later write of this store was
 // acknowledged (I-7). It fails with ashlar.ErrBeyondLayout, WrongGeneration,
-// NoSpace, OutcomeUnknown (the session was lost with the write under way, or
+// NoSpace, OutcomeUnknown (the session had expired with the write under way, or
 // the servers can no longer tell), or Timeout or Canceled when ctx ended.
 func (s *Store) WriteAt(ctx context.Context, ref *Ref, p []byte, off uint64, flags uint32) error {
 	return s.writeRange(ctx, ref, p, uint64(len(p)), off, flags&(wire.WriteSync|wire.WriteAllowed))
@@ -27,7 +27,7 @@ func (s *Store) Zero(ctx context.Context, ref *Ref, off, n uint64) error {
 
 func (s *Store) writeRange(ctx context.Context, ref *Ref, p []byte, n, off uint64, flags uint32) error {
 	cut := writePiece
-	if p == nil { // zeros take no room in a message
+	if p == nil { // zeros take no space in a message
 		cut = func(_ ashlar.Extent, n uint64) uint64 { return n }
 	}
 	pieces, err := split(ref, p, n, off, cut)
@@ -44,7 +44,7 @@ func (s *Store) writeRange(ctx context.Context, ref *Ref, p []byte, n, off uint6
 		if x.data != nil {
 			w.msg.Sums = checksum.Append(make([]uint32, 0, checksum.Count(uint64(x.Off), len(x.data))), uint64(x.Off), x.data)
 		}
-		defer w.settle()
+		defer w.finish()
 		err := w.send(ctx, ref, w)
 		late.note(ctx, &w.sequence, err)
 		if err == nil && flags&wire.WriteSync == 0 {

@@ -7,14 +7,14 @@ import (
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
-	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/metacache"
 )
 
 // snapshotBar is how long a snapshot of an idle volume may take.
 const snapshotBar = 100 * time.Millisecond
 
 // idleAfter is the time without changes after which a volume counts as idle. Its clients have then downgraded their leases.
-const idleAfter = 3 * names.DowngradeEvery
+const idleAfter = 3 * metacache.DowngradeEvery
 
 // measureSnapshot times volume snapshots. The session that created the files stays open, with its leases.
 func measureSnapshot(ctx context.Context, r *printer, o *options) error {
@@ -39,12 +39,12 @@ func measureSnapshot(ctx context.Context, r *printer, o *options) error {
 		r.say("each snapshot, in order: %.1f ms", took)
 		r.atMost("slowest volume snapshot", slices.Max(took), ms(snapshotBar), "ms")
 
-		if _, err := createFiles(v, "more", names.LeasesMax); err != nil {
+		if _, err := createFiles(v, "more", metacache.LeasesMax); err != nil {
 			return err
 		}
 		busy, err := timeSnapshot(v)
 		if err == nil {
-			r.say("a snapshot directly after a client has created %d more files: %.1f ms", names.LeasesMax, busy)
+			r.say("a snapshot directly after a client has created %d more files: %.1f ms", metacache.LeasesMax, busy)
 		}
 		return err
 	})

@@ -39,7 +39,7 @@ func (s *shared) limits() {
 		set := func(value, burst string) {
 			if flag, ok := strings.CutPrefix(l.flag, "image-"); ok {
 				s.Ashlar("image", "limit", "shared", "--"+flag, value, "--burst", burst)
-				harness.Elapse(s.Ctx, state.ReadBesideMax) // the other gateway may still read directly
+				harness.Elapse(s.Ctx, state.ReadDelegationMax) // the other gateway may still read directly
 				return
 			}
 			s.Ashlar("target", "lun", "set", sharedTarget, "1", "--"+l.flag, value, "--"+b+"burst", burst)

@@ -70,7 +70,7 @@ func (c *cluster) owner(image string) (owner gateway) {
 		all, _, err := state.ImageOwners(c.T.Context(), c.sdk)
 		for _, o := range all {
 			i := slices.IndexFunc(c.gateways, func(g gateway) bool { return g.node == o.Gateway })
-			if o.Source == image && o.Life != 0 && i >= 0 {
+			if o.Source == image && o.Session != 0 && i >= 0 {
 				owner = c.gateways[i]
 				return nil
 			}

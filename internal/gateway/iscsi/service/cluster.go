@@ -38,7 +38,7 @@ func (s session) WatchDocumentNames(ctx context.Context, prefix string, revision
 }
 
 func (s session) OpenTargetSecret(ctx context.Context, record string, sealed []byte) ([]byte, error) {
-	return s.conn.OpenTargetSecret(ctx, record, sealed)
+	return s.conn.DecryptTargetSecret(ctx, record, sealed)
 }
 
 func (s session) Share(ctx context.Context, name string) (func(), error) {

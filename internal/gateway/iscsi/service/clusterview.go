@@ -167,7 +167,7 @@ func (v *clusterView) readOwners(ctx context.Context) (uint64, error) {
 	}
 	v.owners, v.ownersRevision = owners, revision
 	for uuid, o := range owners {
-		if e := v.ownerships[uuid]; e != nil && o.Life != 0 && (e.gateway != o.Gateway || e.incarnation != o.Life) {
+		if e := v.ownerships[uuid]; e != nil && o.Session != 0 && (e.gateway != o.Gateway || e.incarnation != o.Session) {
 			delete(v.ownerships, uuid)
 			time.AfterFunc(ownershipGrace, e.end)
 		}
@@ -303,7 +303,7 @@ func (v *clusterView) toTake(uuid string) (yes bool, why string) {
 	defer v.mu.Unlock()
 	able := v.willing(false)
 	o := v.owners[uuid]
-	if slices.Contains(able, o.Gateway) || o.Life != 0 && v.answers(o.Gateway) {
+	if slices.Contains(able, o.Gateway) || o.Session != 0 && v.answers(o.Gateway) {
 		return o.Gateway == v.conf.Name, "the image is assigned to this gateway"
 	}
 	why = "the image had no owner"
@@ -324,7 +324,7 @@ func (v *clusterView) says(uuid string, size uint64) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	o := v.owners[uuid]
-	return o.Gateway == v.conf.Name && o.Life == v.incarnation && o.Size == size
+	return o.Gateway == v.conf.Name && o.Session == v.incarnation && o.Size == size
 }
 
 // has returns the images whose owner records name this gateway, with the incarnations that took them.
@@ -333,8 +333,8 @@ func (v *clusterView) has() map[string]uint64 {
 	defer v.mu.Unlock()
 	out := map[string]uint64{}
 	for uuid, o := range v.owners {
-		if o.Gateway == v.conf.Name && o.Life != 0 {
-			out[uuid] = o.Life
+		if o.Gateway == v.conf.Name && o.Session != 0 {
+			out[uuid] = o.Session
 		}
 	}
 	return out
@@ -393,16 +393,16 @@ func (v *clusterView) way(uuid string, since uint64) (w way, ok bool) {
 	defer v.mu.Unlock()
 	o := v.owners[uuid]
 	p := v.peers[o.Gateway]
-	if o.Life == 0 || o.Gateway == v.conf.Name || p == nil || p.incarnation != o.Life {
+	if o.Session == 0 || o.Gateway == v.conf.Name || p == nil || p.incarnation != o.Session {
 		return w, false
 	}
 	e := v.ownerships[uuid]
 	if e == nil {
-		e = &ownership{gateway: o.Gateway, incarnation: o.Life}
+		e = &ownership{gateway: o.Gateway, incarnation: o.Session}
 		e.ctx, e.end = context.WithCancel(context.Background())
 		v.ownerships[uuid] = e
 	}
-	return way{o.Gateway, v.all[o.Gateway].Addr, o.Life, p.token, p.told.before(since), e.ctx}, true
+	return way{o.Gateway, v.all[o.Gateway].Addr, o.Session, p.token, p.told.before(since), e.ctx}, true
 }
 
 // activePort returns the port that leads to the owner of an image, 0 if it is not
@@ -411,7 +411,7 @@ func (v *clusterView) activePort(uuid string) uint16 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	o := v.owners[uuid]
-	if o.Life == 0 {
+	if o.Session == 0 {
 		return 0
 	}
 	return v.all[o.Gateway].Port

@@ -18,7 +18,7 @@ import (
 // unit changes, for example by a reservation. See docs/internals/decisions/0013-gateways-read-beside-the-owner.md.
 const (
 	// delegationTerm is the duration of a read delegation, counted from the time at which the READ was sent.
-	delegationTerm = state.ReadBesideMax
+	delegationTerm = state.ReadDelegationMax
 	// delegationExpiry is delegationTerm as the owner counts it, with a margin for clock drift.
 	delegationExpiry = delegationTerm + delegationTerm/10
 	// delegatedReadBackoff is how long a gateway forwards all reads after a delegated read has failed.

@@ -35,7 +35,7 @@ func TestAnImageFailsBackWithItsInitiators(t *testing.T) {
 		}
 		return owners[uuid]
 	}
-	isAtPreferred := func() bool { o := said(); return o.Gateway == names[at] && o.Life != 0 }
+	isAtPreferred := func() bool { o := said(); return o.Gateway == names[at] && o.Session != 0 }
 	poll(t, "the image is at home", isAtPreferred)
 	away := login(t, addrs[1-at], iscsitest.Options{Target: disk1})
 	if r := do(t, away, 1, 0, []byte{0, 0, 0, 0, 0, 0, 0, byte(2 - at)}, 0xa4, 0x0a, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0); r.Status != 0 {

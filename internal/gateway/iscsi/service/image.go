@@ -175,10 +175,10 @@ func (i *image) take(ctx context.Context, why string) error {
 // tell lets the others know that this gateway has the image.
 func (i *image) tell(ctx context.Context) error {
 	err := state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(w *state.ImageOwner) {
-		if w.Gateway != i.s.conf.Name || w.Life != i.s.view.incarnation {
+		if w.Gateway != i.s.conf.Name || w.Session != i.s.view.incarnation {
 			w.Since = time.Now().Unix()
 		}
-		w.Source, w.Gateway, w.Life, w.Size = i.name(), i.s.conf.Name, i.s.view.incarnation, i.Size()
+		w.Source, w.Gateway, w.Session, w.Size = i.name(), i.s.conf.Name, i.s.view.incarnation, i.Size()
 	})
 	if err == nil {
 		_, err = i.s.view.readOwners(ctx)
@@ -223,7 +223,7 @@ func (i *image) arrive(ctx context.Context, u *scsi.Unit, there map[uint16]bool)
 // give gives the image to another gateway: what is under way ends, what comes is
 // sent there.
 func (i *image) give(ctx context.Context, to, why string) error {
-	err := state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(w *state.ImageOwner) { w.Gateway, w.Life = to, 0 })
+	err := state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(w *state.ImageOwner) { w.Gateway, w.Session = to, 0 })
 	if err != nil {
 		return err
 	}

@@ -38,13 +38,13 @@ func TestALateReplyDoesNotRestoreAnEarlierOwner(t *testing.T) {
 		}
 	}
 	cluster.inTransit = func() {
-		if err := state.ChangeImageOwner(t.Context(), &cluster.docs, "image", func(o *state.ImageOwner) { o.Gateway, o.Life = "g3", 7 }); err != nil {
+		if err := state.ChangeImageOwner(t.Context(), &cluster.docs, "image", func(o *state.ImageOwner) { o.Gateway, o.Session = "g3", 7 }); err != nil {
 			t.Fatal(err)
 		}
 		read()
 	}
 	read()
-	if o := view.owners["image"]; o.Gateway != "g3" || o.Life != 7 {
+	if o := view.owners["image"]; o.Gateway != "g3" || o.Session != 7 {
 		t.Errorf("the owner is %+v, want g3 in session 7", o)
 	}
 }

@@ -115,7 +115,7 @@ func (s *serving) accessPublished(ctx context.Context, name string, who *iscsi.I
 		return nil, ashlar.E("login", ashlar.NotReady, name, errDrained)
 	}
 	x := &imageSession{s: s, publication: p, record: state.PublicationDocument(image), changed: make(chan struct{}, 1)}
-	secret, err := s.conf.Cluster.OpenTargetSecret(ctx, x.record, p.Sealed)
+	secret, err := s.conf.Cluster.OpenTargetSecret(ctx, x.record, p.Encrypted)
 	if err != nil {
 		return nil, ashlar.E("login", ashlar.NotReady, name, err)
 	}

@@ -509,8 +509,8 @@ func (s *serving) disown(ctx context.Context, closed bool) {
 			continue
 		}
 		err := state.ChangeImageOwner(ctx, s.docs, uuid, func(o *state.ImageOwner) {
-			if o.Gateway == s.conf.Name && o.Life == incarnation {
-				o.Gateway, o.Life = "", 0
+			if o.Gateway == s.conf.Name && o.Session == incarnation {
+				o.Gateway, o.Session = "", 0
 			}
 		})
 		s.untold = s.untold || err != nil

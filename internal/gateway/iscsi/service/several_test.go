@@ -46,7 +46,7 @@ func (w *world) owner(t *testing.T) (owner int) {
 			t.Fatal(err)
 		}
 		for _, o := range owners {
-			if o.Life != 0 {
+			if o.Session != 0 {
 				owner = int(o.Gateway[1] - '1')
 				return true
 			}
@@ -464,7 +464,7 @@ func TestAnImageWithoutALUNIsAtNoGateway(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return owners[uuid].Gateway == "" && owners[uuid].Life == 0
+		return owners[uuid].Gateway == "" && owners[uuid].Session == 0
 	}
 	remove := edit(func(x *admin.Target) error { return x.RemoveLUN(1) })
 	w.owner(t)

@@ -60,13 +60,13 @@ func (rec *Record) Unwritten(ino ashlar.Inode) {
 func (rec *Record) watch(f *handles, h *file.Handle) {
 	rec.manager.mu.Lock()
 	defer rec.manager.mu.Unlock()
-	f.watched = append(f.watched, watched{h, h.Told()})
+	f.watched = append(f.watched, watched{h, h.ReportedErrors()})
 }
 
 // noteFailures changes a file's verifier if a handle has reported a new failure. Manager.mu must be held.
 func (rec *Record) noteFailures(f *handles) {
 	for i := range f.watched {
-		if w, told := &f.watched[i], f.watched[i].h.Told(); told != w.told {
+		if w, told := &f.watched[i], f.watched[i].h.ReportedErrors(); told != w.told {
 			w.told = told
 			rec.changeVerifier(f.ino)
 		}

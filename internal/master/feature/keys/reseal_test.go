@@ -82,11 +82,11 @@ func TestAPublicationKeepsItsIdentityThroughRotations(t *testing.T) {
 		for range 2 {
 			before := read()
 			w.start()
-			if w.advance(wire.RotationClients); !bytes.Equal(read().Sealed, before.Sealed) {
+			if w.advance(wire.RotationClients); !bytes.Equal(read().Encrypted, before.Encrypted) {
 				t.Error("the ciphertext has changed while clients of 0.15.0 have access")
 			}
 			w.advance(wire.RotationNone)
-			if now := read(); bytes.Equal(now.Sealed, before.Sealed) || now.Revoked || !now.Is(first) || now.Lock() != first.Lock() {
+			if now := read(); bytes.Equal(now.Encrypted, before.Encrypted) || now.Revoked || !now.Is(first) || now.Lock() != first.Lock() {
 				t.Errorf("got %+v after %+v", now, before)
 			}
 		}

@@ -45,9 +45,9 @@ type Cluster struct {
 	waits   waits
 	clients []*Client
 	objects map[ashlar.LayerID]*object
-	// Allowance is how much a client may have closed and not written, in bytes.
-	Allowance uint64
-	full      bool
+	// Reservation is how much a client may have closed and not written, in bytes.
+	Reservation uint64
+	full        bool
 
 	delayedCut chan<- func() error // see DelayNextCut
 
@@ -64,7 +64,7 @@ var admin = ashlar.Cred{Checked: true}
 func New() *Cluster {
 	c := &Cluster{
 		leases: lease.New(1), opens: metatest.Opens{}, objects: map[ashlar.LayerID]*object{},
-		Allowance: 64 << 20, count: map[string]int{},
+		Reservation: 64 << 20, count: map[string]int{},
 		waits: waits{lock.NewQueue(), map[lock.WaitID]chan lock.Outcome{}},
 	}
 	c.delegations = delegation.New(clock.Real)
@@ -144,12 +144,12 @@ type Client struct {
 	Synced func()
 	hang   atomic.Pointer[chan struct{}]
 	copies atomic.Int64
-	// shown is the session, 0 while one is lost and its holder not told.
-	shown  atomic.Uint64
-	losing sync.Mutex // held meanwhile
+	// shown is the session, 0 while one has expired and its holder not told.
+	shown    atomic.Uint64
+	expiring sync.Mutex // held meanwhile
 
 	session ashlar.SessionID // guarded by Cluster.mu, as all below
-	lost    chan struct{}    // closed when it is
+	expired chan struct{}    // closed when it is
 	holder  Holder
 	heard   uint64 // of recalls
 }
@@ -172,7 +172,7 @@ func (cl *Client) begin() {
 		panic(err)
 	}
 	cl.c.tx.Commit()
-	cl.session, cl.heard, cl.lost = s.ID, 0, make(chan struct{})
+	cl.session, cl.heard, cl.expired = s.ID, 0, make(chan struct{})
 }
 
 // Attach makes h the holder of the session's leases. Without one it gets none.
@@ -193,25 +193,25 @@ func (cl *Client) Hang() (resume func()) {
 	}
 }
 
-// Lose ends the session, as when it was fenced: its leases go, what holds them is
+// Expire ends the session, as when it was fenced: its leases go, what holds them is
 // told, and then there is another session.
-func (cl *Client) Lose() { cl.LoseWhile(func() {}) }
+func (cl *Client) Expire() { cl.ExpireWhile(func() {}) }
 
-// LoseWhile is Lose of a paused client: meanwhile runs before the client learns of the loss.
-func (cl *Client) LoseWhile(meanwhile func()) {
-	cl.losing.Lock()
-	defer cl.losing.Unlock()
+// ExpireWhile is Lose of a paused client: meanwhile runs before the client learns of the loss.
+func (cl *Client) ExpireWhile(meanwhile func()) {
+	cl.expiring.Lock()
+	defer cl.expiring.Unlock()
 	c := cl.c
 	c.mu.Lock()
 	cl.shown.Store(0)
-	close(cl.lost)
+	close(cl.expired)
 	c.fence(cl.session)
 	cl.begin()
 	next, holder := cl.session, cl.holder
 	c.mu.Unlock()
 	meanwhile()
-	if h, ok := holder.(interface{ SessionLost() }); ok {
-		h.SessionLost()
+	if h, ok := holder.(interface{ SessionExpired() }); ok {
+		h.SessionExpired()
 	}
 	cl.shown.Store(uint64(next))
 }
@@ -248,11 +248,11 @@ func (cl *Client) Session() ashlar.SessionID { return ashlar.SessionID(cl.shown.
 
 func (cl *Client) Cluster() (ashlar.ClusterID, ashlar.History) { return ashlar.ClusterID{1}, 1 }
 
-// WaitSession returns the session, and a channel that is closed when it is lost.
+// WaitSession returns the session, and a channel that is closed when it expires.
 func (cl *Client) WaitSession(context.Context) (ashlar.SessionID, <-chan struct{}, error) {
-	cl.losing.Lock()
-	defer cl.losing.Unlock()
-	return cl.session, cl.lost, nil
+	cl.expiring.Lock()
+	defer cl.expiring.Unlock()
+	return cl.session, cl.expired, nil
 }
 
 // LeaseLeft is how long the session surely holds.

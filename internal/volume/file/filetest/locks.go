@@ -14,8 +14,8 @@ type waits struct {
 	answer map[lock.WaitID]chan lock.Outcome
 }
 
-// settle carries out what an evaluation has noted of those who wait.
-func (w *waits) settle(err error) {
+// apply carries out what an evaluation has noted of those who wait.
+func (w *waits) apply(err error) {
 	if err != nil {
 		w.q.Discard()
 		return
@@ -54,6 +54,6 @@ func (c *Cluster) release(s ashlar.SessionID) {
 	env := &lock.Env{Now: c.tick(), Queue: c.waits.q, Live: func(of ashlar.SessionID) bool { return of != s }}
 	env.Expired = func(ashlar.SessionID) bool { return true }
 	_, _, err := lock.Release(&c.tx, env, s, 1<<20)
-	c.waits.settle(err)
+	c.waits.apply(err)
 	c.commit()
 }

@@ -52,7 +52,7 @@ func (c *Cluster) Space(uint32) (total, free uint64) { return 1 << 40, 1 << 39 }
 func (c *Cluster) FreeInodes(uint32) uint64 { return ^uint64(0) }
 
 func (c *Cluster) Allow(uint32, ashlar.SessionID) (uint64, time.Duration) {
-	return c.Allowance, time.Second
+	return c.Reservation, time.Second
 }
 
 // operation answers an operation as the leader does.
@@ -227,7 +227,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 		}
 		r, _, err = c.leasing.Evaluate(&c.tx, env, o)
 	}
-	if c.waits.settle(err); err != nil {
+	if c.waits.apply(err); err != nil {
 		return nil, err
 	}
 	for _, ino := range leasing.Opened(o.Body, r) {
@@ -255,7 +255,7 @@ func (c *Cluster) evaluatePastLapsed(env *meta.Env, o *wire.Operation) (wire.Mes
 		if _, more, _, err = meta.RemoveLapsed(&c.tx, env, lapsed[0]); !more {
 			lapsed = lapsed[1:]
 		}
-		c.waits.settle(err)
+		c.waits.apply(err)
 		c.commit()
 	}
 	return nil, err

@@ -213,10 +213,10 @@ func (c *Cluster) PowerLoss() {
 	}
 }
 
-// Fill leaves no room on disks.
+// Fill leaves no space on disks.
 func (c *Cluster) Fill() { c.setFull(true) }
 
-// Empty gives disks room again.
+// Empty gives disks space again.
 func (c *Cluster) Empty() { c.setFull(false) }
 
 func (c *Cluster) setFull(full bool) {

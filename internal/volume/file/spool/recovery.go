@@ -79,7 +79,7 @@ func (r *Recovery) do(ctx context.Context, body, reply wire.Message) error {
 }
 
 // Run completes the changes of a loaded spool, or the abandoned files of a running mount. It never
-// overwrites another client's change (I-7). ctx must end when the session is lost.
+// overwrites another client's change (I-7). ctx must end when the session has expired.
 func (r *Recovery) Run(ctx context.Context, masters Masters, data Writer) error {
 	r.masters, r.data, r.in = masters, data, masters.Session()
 	s := r.spool
