@@ -14,6 +14,7 @@ const RollbackInProgress = "the volume is being rolled back to a snapshot"
 // rollbackPhase is a step of a rollback. A rollback without buckets has only RestoringKeys.
 type rollbackPhase uint8
 
+// The phases, in their order. The numbers are stored.
 const (
 	RetiringLocked rollbackPhase = iota
 	RemovingBuckets

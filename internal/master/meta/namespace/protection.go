@@ -75,6 +75,7 @@ func (h Protection) Locked(env *Env, bypass bool) bool {
 		h.Lock.Mode != wire.NoRetention && h.RetainedAt(env.Now, env.Uptime) && (!bypass || h.Lock.Mode == wire.Compliance)
 }
 
+// The causes of refusals. Package bucket returns ErrLocked too.
 var (
 	ErrLocked    = errors.New("the file is protected by S3 object lock")
 	errWriteOnce = errors.New("the content cannot change, because the file is an old version of an S3 object, or is or was protected by S3 object lock")

@@ -35,12 +35,14 @@ func NewBucketWorld(t *testing.T, seed uint64, s wire.BucketSettings) *BucketWor
 	return w
 }
 
+// The settings of the buckets in tests.
 var (
 	Versioned  = wire.BucketSettings{Versioning: wire.VersioningEnabled}
 	WithLock   = wire.BucketSettings{Versioning: wire.VersioningEnabled, ObjectLock: true}
 	WithPeriod = wire.BucketSettings{Versioning: wire.VersioningEnabled, ObjectLock: true, DefaultMode: wire.Governance, DefaultDays: 1}
 )
 
+// Fatalf fails the test, and prints the latest changes.
 func (w *BucketWorld) Fatalf(format string, args ...any) {
 	w.T.Helper()
 	report := strings.Join(w.History[max(0, len(w.History)-40):], "\n") + "\n" + fmt.Sprintf(format, args...)
@@ -88,6 +90,7 @@ func (w *BucketWorld) Expect(want ashlar.Kind, body wire.Message) wire.Message {
 	return reply
 }
 
+// Must evaluates an operation that must succeed.
 func (w *BucketWorld) Must(body wire.Message) wire.Message {
 	w.T.Helper()
 	return w.Expect(NoError, body)
@@ -117,6 +120,7 @@ func (w *BucketWorld) Stage(size uint64) ashlar.Inode {
 	return r.(*wire.StagedFiles).Files[0].Inode
 }
 
+// Put stores an object.
 func (w *BucketWorld) Put(name string, size uint64) *wire.BucketObject {
 	w.T.Helper()
 	return w.Must(w.PutOf(name, size)).(*wire.BucketObject)
@@ -161,6 +165,7 @@ func (w *BucketWorld) Backfill(limit int) (more bool) {
 	return more
 }
 
+// CheckInvariants fails the test if the state breaks an invariant.
 func (w *BucketWorld) CheckInvariants() {
 	w.T.Helper()
 	if p := CheckInvariants(&w.Mem); len(p) > 0 {
@@ -178,6 +183,7 @@ func (w *BucketWorld) RestoreTrash() {
 	w.CheckInvariants()
 }
 
+// Volume returns the volume of the bucket.
 func (w *BucketWorld) Volume() ashlar.VolumeID { return namespace.VolumeOfInode(&w.Mem, w.Root) }
 
 // UploadPart uploads a part as a gateway does, and reports whether it succeeded.
@@ -194,6 +200,7 @@ func (w *BucketWorld) UploadPart(ref wire.UploadRef, number uint32, size uint64)
 	return err == nil
 }
 
+// BeginUpload begins a multipart upload. ok is false if it was refused.
 func (w *BucketWorld) BeginUpload(name string) (ref wire.UploadRef, ok bool) {
 	r, err := w.Try(&wire.BeginUpload{BucketRef: w.Ref, Key: name})
 	if err != nil {

@@ -39,6 +39,7 @@ func NewSnapshotWorld(t *testing.T) *SnapshotWorld {
 	return w
 }
 
+// Check fails the test on an error.
 func (w *SnapshotWorld) Check(err error) {
 	w.T.Helper()
 	if err != nil {
@@ -46,6 +47,7 @@ func (w *SnapshotWorld) Check(err error) {
 	}
 }
 
+// Evaluate evaluates an operation once, without the leader's further steps.
 func (w *SnapshotWorld) Evaluate(env namespace.Env, m wire.Message) (wire.Message, error) {
 	reply, _, _, err := meta.Namespace.Evaluate(w.Tx, &env, &namespace.Call{Session: 1, Cred: &ashlar.Cred{Checked: true}, Body: m})
 	if k := ashlar.KindOf(err); err != nil && (k == ashlar.Corrupt || k == ashlar.IO) {
@@ -84,6 +86,7 @@ func (w *SnapshotWorld) Do(m wire.Message) (wire.Message, error) {
 	}
 }
 
+// ChangeLayer makes a truncation or freeze on the simulated disks.
 func (w *SnapshotWorld) ChangeLayer(n *namespace.NeedLayerChange) {
 	text := w.content[n.Layer]
 	if w.content[n.Layer] = text[:min(uint64(len(text)), n.Size)]; n.Freeze {
@@ -94,6 +97,7 @@ func (w *SnapshotWorld) ChangeLayer(n *namespace.NeedLayerChange) {
 	}
 }
 
+// Must is Do for an operation that must succeed.
 func (w *SnapshotWorld) Must(m wire.Message) wire.Message {
 	w.T.Helper()
 	reply, err := w.Do(m)
@@ -214,6 +218,7 @@ func (w *SnapshotWorld) WithoutChangeTimes(t seenTree) seenTree {
 	return t
 }
 
+// Same fails the test if two trees differ.
 func (w *SnapshotWorld) Same(what string, want, got seenTree) {
 	w.T.Helper()
 	if !maps.EqualFunc(want, got, seenFile.equal) {
@@ -268,6 +273,7 @@ func (w *SnapshotWorld) Take(m wire.Message) TakenSnapshot {
 	return TakenSnapshot{Tree: w.Tree(w.Volume.Root), VolumeSnapshot: w.Must(m).(*wire.VolumeSnapshot)}
 }
 
+// RollBack returns the volume to a snapshot in batches of limit keys. It returns the safety snapshot.
 func (w *SnapshotWorld) RollBack(to TakenSnapshot, limit int) TakenSnapshot {
 	before := w.Tree(w.Volume.Root)
 	safety := TakenSnapshot{w.Must(&wire.RollbackSnapshot{Volume: w.Volume.ID, ID: to.ID}).(*wire.VolumeSnapshot), before}
@@ -349,6 +355,7 @@ func (w *SnapshotWorld) Change(r *rand.Rand, inodes *[]ashlar.Inode, snapshots [
 	}
 }
 
+// CheckNothingIsLeft fails the test if any record or holder of a snapshot exists.
 func (w *SnapshotWorld) CheckNothingIsLeft() {
 	w.Mem.Scan(nil, []byte{0xff}, func(k, v []byte) bool {
 		var i namespace.Inode
@@ -361,6 +368,7 @@ func (w *SnapshotWorld) CheckNothingIsLeft() {
 	})
 }
 
+// Make creates a file or directory.
 func (w *SnapshotWorld) Make(dir ashlar.Inode, name string, t ashlar.FileType) ashlar.Inode {
 	return w.Must(&wire.Make{Parent: dir, Name: name, Type: t, Mode: 0o755}).(*wire.Entry).Attr.Inode
 }

@@ -22,6 +22,7 @@ func NewTrashWorld(t *testing.T) *SnapshotWorld {
 	return w
 }
 
+// Trash lists the entries of the trash at or below a path.
 func (w *SnapshotWorld) Trash(path string) (all []wire.TrashEntry) {
 	for m := (&wire.ListTrash{Volume: w.Volume.ID, Path: path}); ; {
 		page := w.Must(m).(*wire.TrashPage)
@@ -31,6 +32,7 @@ func (w *SnapshotWorld) Trash(path string) (all []wire.TrashEntry) {
 	}
 }
 
+// Batch returns the request for some entries.
 func (w *SnapshotWorld) Batch(entries []wire.TrashEntry) wire.TrashBatch {
 	b := wire.TrashBatch{Volume: w.Volume.ID}
 	for _, e := range entries[:min(len(entries), wire.TrashBatchMax)] {
@@ -39,6 +41,7 @@ func (w *SnapshotWorld) Batch(entries []wire.TrashEntry) wire.TrashBatch {
 	return b
 }
 
+// Restore restores entries of the trash.
 func (w *SnapshotWorld) Restore(entries []wire.TrashEntry) (results []wire.TrashResult) {
 	for len(results) < len(entries) {
 		results = append(results, w.Must(&wire.RestoreTrash{TrashBatch: w.Batch(entries[len(results):])}).(*wire.TrashResults).Results...)
@@ -59,6 +62,7 @@ func (w *SnapshotWorld) UseTrash(r *rand.Rand) {
 	}
 }
 
+// Purge purges one batch of entries.
 func (w *SnapshotWorld) Purge(p trash.PurgeLimits) trash.Purged {
 	defer w.Mem.Commit()
 	done, err := trash.Purge(w.Tx, w.Env.Now, w.Volume.ID, p)
@@ -66,6 +70,7 @@ func (w *SnapshotWorld) Purge(p trash.PurgeLimits) trash.Purged {
 	return done
 }
 
+// RemoveAll deletes the contents of a directory.
 func (w *SnapshotWorld) RemoveAll(dir ashlar.Inode) {
 	for _, e := range w.Must(&wire.Readdir{Inode: dir}).(*wire.ReaddirReply).Entries {
 		if e.Type == ashlar.TypeDir {
@@ -75,6 +80,7 @@ func (w *SnapshotWorld) RemoveAll(dir ashlar.Inode) {
 	}
 }
 
+// Quotas returns the quotas of the volume.
 func (w *SnapshotWorld) Quotas() (all []wire.Quota) {
 	all = w.Must(&wire.GetQuotas{Inode: w.Volume.Root, All: true}).(*wire.QuotasReply).List
 	for n := range all {
@@ -83,6 +89,7 @@ func (w *SnapshotWorld) Quotas() (all []wire.Quota) {
 	return all
 }
 
+// TrashItems returns the items of the volume's trash.
 func (w *SnapshotWorld) TrashItems() []trash.Item {
 	all, err := trash.All(w.Tx)
 	w.Check(err)

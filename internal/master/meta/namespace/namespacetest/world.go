@@ -71,6 +71,7 @@ func (w *World) Do(body wire.Message) (wire.Message, error) {
 	return w.Evaluate(o)
 }
 
+// Evaluate evaluates an operation with its own sequence number, and commits its batch.
 func (w *World) Evaluate(o *wire.Operation) (wire.Message, error) {
 	w.Env.Now += 1000
 	reply, note, err := meta.Evaluate(w.View(), &w.Env, o)
@@ -118,6 +119,7 @@ func (w *World) Split(path string) (ashlar.Inode, string) {
 	return w.At(path[:i]), path[i+1:]
 }
 
+// Load reads an inode.
 func (w *World) Load(ino ashlar.Inode) *namespace.Inode {
 	i := new(namespace.Inode)
 	_, _ = key.Load(&w.Mem, key.Inode(ino), i)
@@ -125,6 +127,7 @@ func (w *World) Load(ino ashlar.Inode) *namespace.Inode {
 	return i
 }
 
+// File returns a request that creates a file in the root.
 func (w *World) File(name string) *wire.Make {
 	return &wire.Make{Parent: w.Root, Name: name, Type: ashlar.TypeFile, Mode: 0o644, Exclusive: true}
 }
