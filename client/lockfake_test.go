@@ -40,7 +40,7 @@ func (k *locking) env() *lock.Env {
 // cleanUp tells everybody what an evaluation has made of them. mu must be held.
 func (k *locking) cleanUp() {
 	k.mem.Commit()
-	_, outcomes, notices := k.queue.Settle()
+	_, outcomes, notices := k.queue.Commit()
 	for _, o := range outcomes {
 		if ch := k.waiting[o.Waiter.WaitID]; ch != nil {
 			ch <- o

@@ -89,8 +89,8 @@ type Config struct {
 	DataDir string // its identity, and which disks it had
 	Disks   []DiskConfig
 	Cluster ashlar.ClusterID
-	Secret  []byte      // that tickets are signed with
-	Ring    *trust.Ring // the node's
+	Secret  []byte         // that tickets are signed with
+	Ring    *trust.KeyRing // the node's
 	// Process is the incarnation by which the masters' witness connections
 	// know this process; 0 if there are none.
 	Process ashlar.Incarnation

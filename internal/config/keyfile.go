@@ -10,13 +10,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 )
 
-// OpenRing returns the credentials of a client. If key is from clientFile, the client keeps its renewed
+// OpenKeyRing returns the credentials of a client. If key is from clientFile, the client keeps its renewed
 // certificates there. clientFile and nodeFile may be empty.
-func OpenRing(secret, key []byte, clientFile, nodeFile string) (*trust.Ring, error) {
+func OpenRing(secret, key []byte, clientFile, nodeFile string) (*trust.KeyRing, error) {
 	if clientFile == "" {
-		return trust.OpenRing(secret, key, nil, nodeFile)
+		return trust.OpenKeyRing(secret, key, nil, nodeFile)
 	}
-	return trust.OpenRing(secret, key, keyFile(abs(clientFile)), nodeFile)
+	return trust.OpenKeyRing(secret, key, keyFile(abs(clientFile)), nodeFile)
 }
 
 // keyFile is the setting key of a client file. It implements trust.KeyFile.

@@ -15,7 +15,7 @@ import (
 
 // readBucket serves a read of a bucket from a snapshot, beside the evaluator. If a mount may have
 // buffered changes that the read must show, the evaluator serves it and recalls the leases.
-func (l *lead) readBucket(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+func (l *leaderCore) readBucket(ctx context.Context, o *wire.Operation) (wire.Message, error) {
 	if err := l.Confirm(ctx); err != nil {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func (l *lead) readBucket(ctx context.Context, o *wire.Operation) (wire.Message,
 
 // readSnapshot evaluates a read of a bucket. current is false if another session has or had an
 // exclusive lease that may hide a change from it.
-func (l *lead) readSnapshot(o *wire.Operation) (reply wire.Message, current bool, err error) {
+func (l *leaderCore) readSnapshot(o *wire.Operation) (reply wire.Message, current bool, err error) {
 	var visited leasing.Visited
 	ended := l.leases.ExclusiveEnded()
 	reply, err = l.readOnce(o, &visited)
@@ -41,7 +41,7 @@ func (l *lead) readSnapshot(o *wire.Operation) (reply wire.Message, current bool
 
 // lowerWriteOnce lowers the exclusive leases on write-once files that a hello claims. No leader has
 // granted such a lease.
-func (l *lead) lowerWriteOnce(claimed []wire.HeldLease) error {
+func (l *leaderCore) lowerWriteOnce(claimed []wire.HeldLease) error {
 	var exclusive []ashlar.Inode
 	for _, h := range claimed {
 		if h.Mode == wire.LeaseExclusive {
@@ -57,7 +57,7 @@ func (l *lead) lowerWriteOnce(claimed []wire.HeldLease) error {
 	return err
 }
 
-func (l *lead) writeOnceAmong(inos []ashlar.Inode) (map[ashlar.Inode]bool, error) {
+func (l *leaderCore) writeOnceAmong(inos []ashlar.Inode) (map[ashlar.Inode]bool, error) {
 	return leader.Query(l, func(tx meta.Tx) (map[ashlar.Inode]bool, error) { return namespace.WriteOnceAmong(tx, inos), nil })
 }
 

@@ -113,7 +113,7 @@ func benchmarkPages(b *testing.B, order []int, writer string) {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = store.Close() })
-	l := newLead(&Master{store: store, clk: clock.Real, ctx: b.Context(), cfg: Config{recovery: newRecovery(), wrapReader: func(r reader) reader { return r }}}, 1)
+	l := newLeaderCore(&Master{store: store, clk: clock.Real, ctx: b.Context(), cfg: Config{recovery: newRecovery(), wrapReader: func(r reader) reader { return r }}}, 1)
 	id := fillBucket(b, store, order, writer)
 	page := func(m wire.ListObjects) time.Duration {
 		began := cpuTime()

@@ -46,7 +46,7 @@ func newS3Gateway(t *testing.T, masters int, tune func(*Config)) *s3Gateway {
 	return g
 }
 
-func (g *s3Gateway) lead() *lead { return g.c.leader().master.lead.Load() }
+func (g *s3Gateway) lead() *leaderCore { return g.c.leader().master.core.Load() }
 
 func (g *s3Gateway) stage() ashlar.Inode {
 	var r wire.StagedFiles

@@ -75,7 +75,7 @@ func TestTheForecastSurvivesAChangeOfLeader(t *testing.T) {
 		}
 		c.makeVolume(c.dial("client"))
 		leader := c.leader()
-		l := leader.master.lead.Load()
+		l := leader.master.core.Load()
 
 		// The pool has lost 5 GiB a day.
 		const hours = 48

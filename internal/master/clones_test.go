@@ -62,7 +62,7 @@ func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
 		h := c.holder("holder")
 		h.ask(wire.LeaseShared, &wire.GetAttr{Inode: dir})
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		o := &wire.Operation{
 			Session: conn.Session(), Seq: 500, Lowest: 400, Cred: root, Body: &wire.Clone{Source: e.Attr.Inode, Parent: dir, Name: "g"},
 		}

@@ -138,7 +138,7 @@ func (c *cluster) start(p Peer) *testMaster {
 		c.t.Fatal(err)
 	}
 	n.master = m
-	n.server.HandleDeathNotices(m.witnesses.verify)
+	n.server.HandleDeathNotices(m.liveness.verify)
 	ln, err := c.net.Listen(p.Addr)
 	if err != nil {
 		c.t.Fatal(err)
@@ -362,14 +362,14 @@ func advance(d time.Duration) {
 // change commits a transaction at the leader.
 func (c *cluster) change(f func(meta.Tx, *meta.Env) error) {
 	c.t.Helper()
-	if err := c.leader().master.lead.Load().Change(c.ctx(), func(tx meta.Tx, env *meta.Env) (string, error) { return "", f(tx, env) }); err != nil {
+	if err := c.leader().master.core.Load().Change(c.ctx(), func(tx meta.Tx, env *meta.Env) (string, error) { return "", f(tx, env) }); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
 func (c *cluster) reapOrphans() {
 	c.t.Helper()
-	if err := c.leader().master.lead.Load().reapOrphans(c.ctx()); err != nil {
+	if err := c.leader().master.core.Load().reapOrphans(c.ctx()); err != nil {
 		c.t.Fatal(err)
 	}
 }

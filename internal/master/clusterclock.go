@@ -111,7 +111,7 @@ func (r *Role) ClusterTime() int64 {
 
 // getClock serves wire.GetClock.
 func (m *Master) getClock(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	if l := m.lead.Load(); l != nil && r.Peer.Role == wire.RoleNode { // each master asks once a second
+	if l := m.core.Load(); l != nil && r.Peer.Role == wire.RoleNode { // each master asks once a second
 		l.features.releases.Announce(r.Peer)
 	}
 	return &wire.ClockReply{Cluster: m.clusterTime(), Own: m.clk.Wall()}, nil

@@ -81,7 +81,7 @@ func TestALeaderWithAWrongClockIsOutvotedAndNamed(t *testing.T) {
 		clocks[leader.name].Shift(year)
 		dir := c.mkdir(conn, c.makeVolume(conn), "d")
 		event := eventsOf(c.asker(), wire.EventVolume)[0]
-		for what, at := range map[string]int64{"mtime": dir.Mtime, "event": event.Time, "operation time": leader.master.lead.Load().OperationTime()} {
+		for what, at := range map[string]int64{"mtime": dir.Mtime, "event": event.Time, "operation time": leader.master.core.Load().OperationTime()} {
 			if !clocksAgree(at, clock.Real.Wall()) {
 				t.Errorf("the %s is %v", what, time.Unix(0, at))
 			}
@@ -117,7 +117,7 @@ func TestTimestampsAreRightAgainAfterAllClocksWereAhead(t *testing.T) {
 		c.mkdir(conn, root, "during")
 		shift(0)
 		first := c.leader()
-		before := first.master.lead.Load().OperationTime()
+		before := first.master.core.Load().OperationTime()
 		c.stop(first.name)
 		after := c.mkdir(conn, root, "after")
 		var parent wire.Entry
@@ -127,7 +127,7 @@ func TestTimestampsAreRightAgainAfterAllClocksWereAhead(t *testing.T) {
 				t.Errorf("a time is %v: %+v in %+v", time.Unix(0, at), after, parent.Attr)
 			}
 		}
-		if now := c.leader().master.lead.Load().OperationTime(); now < before {
+		if now := c.leader().master.core.Load().OperationTime(); now < before {
 			t.Errorf("the operation time went back by %v", time.Duration(before-now))
 		}
 	})

@@ -31,7 +31,7 @@ func TestLayersOfAGroupThatIsAwayDoNotHoldUpTheDeletionOfOthers(t *testing.T) {
 			return gone != 0 && live != 0
 		})
 		away.stop()
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		eventually(t, "one is away", func() bool { _, addr, _ := leader.Primary(l, gone); return addr == "" })
 		const first, last = 1000, 1000 + reclaim.PageSize + 10
 		layer := func(n uint64) ashlar.LayerID { return ashlar.InPartition[ashlar.LayerID](key.VolumePartition, n) }
@@ -70,7 +70,7 @@ func TestAChangeThatTakesItsWritesBackIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		no := errors.New("no")
 		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 			k := key.Deletion(ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 7))
@@ -86,7 +86,7 @@ func TestAChangeThatTakesItsWritesBackIsAnswered(t *testing.T) {
 	})
 }
 
-// I-10: a cut whose beginning came to be logged when its proposer did not know
+// I-10: a layer change whose beginning came to be logged when its proposer did not know
 // is driven although nobody asks for it any more.
 func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
 		e := c.makeFile(conn, c.makeVolume(conn), "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
 		need := &meta.NeedLayerChange{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
-		err := c.leader().master.lead.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
+		err := c.leader().master.core.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 			return "", namespace.BeginLayerChange(tx, need)
 		})
 		if err != nil {
@@ -110,8 +110,8 @@ func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
 	})
 }
 
-// I-3: the operation that a cut was made for is done in the batch that ends
-// the cut, not after it.
+// I-3: the operation that a layer change was made for is done in the batch that ends
+// the layer change, not after it.
 func TestATruncateIsDoneWithItsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
@@ -120,7 +120,7 @@ func TestATruncateIsDoneWithItsCut(t *testing.T) {
 		conn := c.dial("client")
 		e := c.makeFile(conn, c.makeVolume(conn), "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		id := conn.Session()
 		o := &wire.Operation{
 			Session: id, Generation: 1, Seq: 500, Lowest: 400, Cred: root,
@@ -128,7 +128,7 @@ func TestATruncateIsDoneWithItsCut(t *testing.T) {
 		}
 		tx := &readTx{store: l.m.store}
 		need := &meta.NeedLayerChange{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
-		l.makeCut(need, o)
+		l.runLayerChange(need, o)
 		if _, kept := tx.Get(key.Result(id, o.Seq)); !kept {
 			t.Fatal("the cut is done and its operation is not")
 		}
@@ -139,9 +139,9 @@ func TestATruncateIsDoneWithItsCut(t *testing.T) {
 	})
 }
 
-// Between the look at a file that is to be cut and the beginning of the cut somebody opens it
+// Between the look at a file that is to be cut and the beginning of the layer change somebody opens it
 // for writing. What he writes could not be stored any more, nor could he give his lease back,
-// which the end of the cut would wait for.
+// which the end of the layer change would wait for.
 func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
@@ -152,11 +152,11 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
 		need := &meta.NeedLayerChange{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
 		h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: e.Attr.Inode, Mode: wire.LeaseExclusive})
-		l, cut := c.leader().master.lead.Load(), &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000}
+		l, cut := c.leader().master.core.Load(), &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			l.makeCut(need, &wire.Operation{Session: conn.Session(), Generation: 1, Seq: 500, Lowest: 400, Cred: root, Body: cut})
+			l.runLayerChange(need, &wire.Operation{Session: conn.Session(), Generation: 1, Seq: 500, Lowest: 400, Cred: root, Body: cut})
 		}()
 		eventually(t, "it is given up, or waits for the lease", func() bool {
 			select {
@@ -186,7 +186,7 @@ func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
 		conn := c.dial("client")
 		e := c.makeFile(conn, c.makeVolume(conn), "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		o := &wire.Operation{
 			Session: conn.Session(), Generation: 1, Seq: 500, Lowest: 400, Cred: root,
 			Body: &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000},
@@ -206,7 +206,7 @@ func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
 	})
 }
 
-// I-3: a truncate whose session is lost while its cut is made is not refused
+// I-3: a truncate whose session is lost while its layer change is made is not refused
 // as if nothing had been done: it would be done again under another session.
 func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -216,7 +216,7 @@ func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 		conn := c.dial("client")
 		e := c.makeFile(conn, c.makeVolume(conn), "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		held, release := context.WithCancel(t.Context())
 		defer release()
 		server.handle((&wire.Cut{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
@@ -257,7 +257,7 @@ func TestLayersAreDeletedThoughTheirBatchWasForgotten(t *testing.T) {
 			s.snapshot(func() { group = anyGroup(s) })
 			return group != 0
 		})
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		layer := ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 1000)
 		stall.Store(true)
 		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {

@@ -16,9 +16,9 @@ import (
 
 // overflow makes the leader forget all earlier writes.
 func (d *delayedClient) overflow(by *masterconn.Conn) {
-	changes, session := &d.c.leader().master.lead.Load().preconditions.Changes, by.Session()
+	changes, session := &d.c.leader().master.core.Load().preconditions.Changes, by.Session()
 	for n := range ashlar.Inode(1<<16 + 1) {
-		changes.NoteWriter(session, 1<<32+n)
+		changes.RecordWriter(session, 1<<32+n)
 	}
 }
 

@@ -15,7 +15,7 @@ const (
 )
 
 // detectFailures ends the sessions of unresponsive clients and chunkservers. It must do no slow work.
-func (l *lead) detectFailures() {
+func (l *leaderCore) detectFailures() {
 	ticker := l.m.clk.NewTicker(watchEvery)
 	defer ticker.Stop()
 	for {
@@ -30,15 +30,15 @@ func (l *lead) detectFailures() {
 				continue
 			}
 		}
-		l.loseSilent()
-		l.loseServers()
+		l.expireSessions()
+		l.expireServers()
 	}
 }
 
 // keepSteady reports whether the leader has been able to renew sessions without
 // a gap. After a gap, all timeouts restart, because clients may have tried to
 // renew during it.
-func (l *lead) keepSteady() bool {
+func (l *leaderCore) keepSteady() bool {
 	now := l.m.clk.Now()
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
@@ -50,7 +50,7 @@ func (l *lead) keepSteady() bool {
 }
 
 // completeFences releases the locks of fenced and closed sessions. In a new cluster, it first writes the initial records.
-func (l *lead) completeFences() {
+func (l *leaderCore) completeFences() {
 	for {
 		if !l.m.initialised.Load() {
 			l.info.LogFailure("cannot initialize the metadata of the new cluster", l.initCluster())

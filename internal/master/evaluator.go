@@ -37,16 +37,16 @@ var errDropped error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the 
 // answer; for a client's operation it is meta.Evaluate.
 type request struct {
 	eval func(tx *layered, env *meta.Env) (reply wire.Message, note string, err error)
-	// settled, if set, is called by the evaluator once eval succeeded and its
+	// batched, if set, is called by the evaluator once eval succeeded and its
 	// writes are part of a batch, before anything else is evaluated.
-	settled func(reply wire.Message)
+	batched func(reply wire.Message)
 	done    chan answer // of capacity 1
 	// then, if set, is called with the answer instead of it being sent on
 	// done. It must not block.
 	then func(answer)
 	// watch is set by eval if it is to be answered when that lock is in the way.
 	watch *watched
-	// abandoned, if set, is closed when the caller of lead.do stops waiting. The request is then not evaluated (I-7).
+	// abandoned, if set, is closed when the caller of leaderCore.do stops waiting. The request is then not evaluated (I-7).
 	abandoned <-chan struct{}
 	// session is the client for which eval writes, or 0.
 	session ashlar.SessionID
@@ -77,7 +77,7 @@ func (r *request) finish(a answer) {
 }
 
 // do has a request evaluated and returns its answer when that may be given.
-func (l *lead) do(ctx context.Context, r *request) (wire.Message, error) {
+func (l *leaderCore) do(ctx context.Context, r *request) (wire.Message, error) {
 	if !l.evaluateNow(r) {
 		select {
 		case l.queue <- r:
@@ -100,12 +100,12 @@ func (l *lead) do(ctx context.Context, r *request) (wire.Message, error) {
 	}
 }
 
-func (l *lead) Change(ctx context.Context, eval leader.Transaction) error {
+func (l *leaderCore) Change(ctx context.Context, eval leader.Transaction) error {
 	return l.changeFor(ctx, 0, eval)
 }
 
 // changeFor is Change for a step of a session's operation.
-func (l *lead) changeFor(ctx context.Context, session ashlar.SessionID, eval leader.Transaction) error {
+func (l *leaderCore) changeFor(ctx context.Context, session ashlar.SessionID, eval leader.Transaction) error {
 	r := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		env.Opens = l.leasing.OpenFiles() // an earlier operation of the batch has left its session's view there
 		note, err := eval(tx, env)
@@ -121,7 +121,7 @@ func (l *lead) changeFor(ctx context.Context, session ashlar.SessionID, eval lea
 }
 
 // barrier waits until all changes that were evaluated so far are applied. It adds nothing to the log.
-func (l *lead) barrier(ctx context.Context) error {
+func (l *leaderCore) barrier(ctx context.Context) error {
 	_, err := l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
 		tx.depends = tx.index
 		return nil, "", nil
@@ -129,24 +129,24 @@ func (l *lead) barrier(ctx context.Context) error {
 	return err
 }
 
-func (l *lead) Confirm(ctx context.Context) error {
+func (l *leaderCore) Confirm(ctx context.Context) error {
 	n := l.m.node.Load()
 	if !n.LeaseValid() {
 		if err := n.ReadIndex(ctx); err != nil {
 			return err
 		}
 	}
-	if l.m.lead.Load() != l { // it may be a later term's
+	if l.m.core.Load() != l { // it may be a later term's
 		return l.m.notLeader()
 	}
 	return nil
 }
 
 // evaluator evaluates: in its own goroutine, or, when nothing is under way, in
-// that of whoever has something to be evaluated (lead.evaluateNow).
+// that of whoever has something to be evaluated (leaderCore.evaluateNow).
 type evaluator struct {
-	l  *lead
-	mu sync.Mutex // guards everything below; lead.mu is taken inside
+	l  *leaderCore
+	mu sync.Mutex // guards everything below; leaderCore.mu is taken inside
 
 	now   bool // it is not its own goroutine that evaluates: nothing may wait
 	tx    layered
@@ -160,7 +160,7 @@ type evaluator struct {
 }
 
 // evaluate is the evaluator goroutine.
-func (l *lead) evaluate() {
+func (l *leaderCore) evaluate() {
 	e := &l.evaluator
 	for {
 		select {
@@ -186,7 +186,7 @@ func (l *lead) evaluate() {
 
 // evaluateNow evaluates r here and now if nothing else is being evaluated,
 // waits to be, or is on its way through the log. It does not block.
-func (l *lead) evaluateNow(r *request) bool {
+func (l *leaderCore) evaluateNow(r *request) bool {
 	e := &l.evaluator
 	if !e.mu.TryLock() {
 		return false
@@ -218,9 +218,9 @@ func (e *evaluator) ready() bool {
 			continue
 		}
 		e.l.mu.Lock()
-		room := len(e.l.inflight) < inflightMax
+		mayPropose := len(e.l.inflight) < inflightMax
 		e.l.mu.Unlock()
-		if room {
+		if mayPropose {
 			return true
 		}
 		select {
@@ -330,21 +330,21 @@ func (e *evaluator) one(r *request, env *meta.Env) {
 	}
 	for _, op := range e.tx.ops[e.tx.mark:] {
 		if op.Key != nil && !op.Delete {
-			e.l.preconditions.Changes.Note(r.session, op.Key)
+			e.l.preconditions.Changes.Record(r.session, op.Key)
 		}
 		if op.Key != nil && !r.namesObject {
-			e.l.preconditions.Changes.NotePath(op.Key)
+			e.l.preconditions.Changes.RecordPath(op.Key)
 		}
 	}
-	if err == nil && r.settled != nil {
-		r.settled(reply)
+	if err == nil && r.batched != nil {
+		r.batched(reply)
 	}
 	if e.tx.depends == e.tx.index && len(e.tx.ops) == 0 {
 		// It read what it then took back, so no batch may come of this: what
 		// else it depends on is at most the last one proposed.
 		e.tx.depends = e.last
 	}
-	others, parked := e.l.locks.settle(r, undone || leasing.AsRecall(err) != nil)
+	others, parked := e.l.locks.commit(r, undone || leasing.AsRecall(err) != nil)
 	for _, w := range others {
 		e.answer(w)
 	}

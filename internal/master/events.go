@@ -15,7 +15,7 @@ import (
 
 // masterEvent adds an event about a member unless it is the last that was: a change of
 // members is a commit of its own, which may have to be asked for again.
-func (l *lead) masterEvent(tx meta.Tx, by *rpc.Peer, name, what string) error {
+func (l *leaderCore) masterEvent(tx meta.Tx, by *rpc.Peer, name, what string) error {
 	if was, err := event.Swap(tx, "master/"+name, what); err != nil || was == what {
 		return err
 	}
@@ -23,7 +23,7 @@ func (l *lead) masterEvent(tx meta.Tx, by *rpc.Peer, name, what string) error {
 }
 
 // announce records the term and adds the event that this master leads. It is the first request of a term.
-func (l *lead) announce(tx *layered, _ *meta.Env) (wire.Message, string, error) {
+func (l *leaderCore) announce(tx *layered, _ *meta.Env) (wire.Message, string, error) {
 	if err := l.beginTerm(tx); err != nil {
 		return nil, "", err
 	}
@@ -38,10 +38,10 @@ func (l *lead) announce(tx *layered, _ *meta.Env) (wire.Message, string, error) 
 	return nil, "master " + e.Subject + " leads", l.info.Events(tx, nil).Add(e)
 }
 
-// whyLost says why a session is being lost.
-func (l *lead) whyLost(process ashlar.Incarnation, renewed clock.Time) string {
+// whyExpired returns why a session expires.
+func (l *leaderCore) whyExpired(process ashlar.Incarnation, renewed clock.Time) string {
 	switch {
-	case l.m.witnesses.isDead(process):
+	case l.m.liveness.isDead(process):
 		return "its process has ended"
 	case l.m.clk.Now().Sub(renewed) > l.m.cfg.Dead:
 		return "it did not respond for " + l.m.cfg.Dead.String()
@@ -49,8 +49,8 @@ func (l *lead) whyLost(process ashlar.Incarnation, renewed clock.Time) string {
 	return "it did not shut down cleanly"
 }
 
-// addLosses adds an event for each session that is about to be lost, and is not yet.
-func (l *lead) addLosses(tx meta.Tx, source event.Source, kind, what string, causes map[ashlar.SessionID]string) error {
+// addExpiryEvents adds an event for each session that is about to expire.
+func (l *leaderCore) addExpiryEvents(tx meta.Tx, source event.Source, kind, what string, causes map[ashlar.SessionID]string) error {
 	var events []wire.Event
 	for _, id := range slices.Sorted(maps.Keys(causes)) {
 		s, err := session.Get(tx, id)

@@ -78,7 +78,7 @@ func TestEventsAgeByHoursThatPassAndNotByTheTimeOfDay(t *testing.T) {
 		conn, ask := c.dial("desk:1"), c.asker()
 		create := func(name string) { c.do(conn, &wire.SetVolume{Name: name}, &wire.VolumeReply{}) }
 		create("old")
-		err := c.leader().master.lead.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (note string, err error) {
+		err := c.leader().master.core.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (note string, err error) {
 			for i := 0; i < event.KeepHours && err == nil; i++ {
 				err = event.PassHour(tx)
 			}

@@ -13,9 +13,9 @@ import (
 
 // expireSession ends the session of a client at the leader.
 func (c *cluster) expireSession(conn *masterconn.Conn) {
-	l, id := c.leader().master.lead.Load(), conn.Session()
+	l, id := c.leader().master.core.Load(), conn.Session()
 	l.sessMu.Lock()
-	l.sessions[id].losing = true
+	l.sessions[id].expiring = true
 	l.sessMu.Unlock()
 	l.wakeups.Failure.Notify()
 	synctest.Wait()

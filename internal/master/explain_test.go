@@ -148,9 +148,9 @@ func TestStatusTellsOfDataDirectoriesWithoutRoom(t *testing.T) {
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
 		s2 := c.fakeServer("s2", 1, 2)
-		s2.snapshot(func() { s2.room = 100 << 20 })
+		s2.snapshot(func() { s2.dataDir = 100 << 20 })
 		c.says(warning, "node s2 has only 100 MiB free for its data directory", "free some space")
-		s2.snapshot(func() { s2.room = 1 << 30 })
+		s2.snapshot(func() { s2.dataDir = 1 << 30 })
 		eventually(t, "nothing is said of it", func() bool {
 			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "data directory") })
 		})

@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-func (l *lead) Facts(v *placement.View) *placement.Facts {
+func (l *leaderCore) Facts(v *placement.View) *placement.Facts {
 	usage := map[ashlar.DiskID]placement.Usage{}
 	damaged := map[ashlar.DiskID]uint64{}
 	sizes := map[ashlar.NodeID]map[ashlar.PGID]uint64{}
@@ -63,8 +63,8 @@ func sizeOf(g *placement.Group, byNode map[ashlar.NodeID]map[ashlar.PGID]uint64)
 	return size, measured
 }
 
-// noteSizes records the group sizes of a renewal. Facts keep the earlier map.
-func (s *server) noteSizes(sizes []wire.GroupSize) {
+// recordSizes records the group sizes of a renewal. Facts keep the earlier map.
+func (s *server) recordSizes(sizes []wire.GroupSize) {
 	if !slices.ContainsFunc(sizes, func(g wire.GroupSize) bool { n, ok := s.sizes[g.Group]; return !ok || n != g.Bytes }) {
 		return
 	}

@@ -33,7 +33,7 @@ type fakeServer struct {
 	wg      sync.WaitGroup
 	disks   []wire.DiskInfo
 	ahead   time.Duration // its time of day
-	room    uint64        // beside its data directory, of 1 TiB
+	dataDir uint64        // beside its data directory, of 1 TiB
 	deaf    atomic.Bool   // it gets no answer from other members
 	renewed atomic.Int64  // how many renewals succeeded
 	toCopy  uint64        // bytes that each of its syncing replicas still needs
@@ -65,7 +65,7 @@ func (c *cluster) fakeServerAt(name, addr string, inc ashlar.Incarnation, disks 
 	c.t.Helper()
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: name, Incarnation: inc, Secret: testSecret}
 	f := &fakeServer{
-		t: c.t, name: name, addr: addr, inc: inc, autoAck: true, room: 1 << 39,
+		t: c.t, name: name, addr: addr, inc: inc, autoAck: true, dataDir: 1 << 39,
 		server: rpc.NewServer(id, rpc.ServerOptions{}), client: rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial}),
 		groups: map[ashlar.PGID]ashlar.Group{}, optional: map[wire.Kind]rpc.Handler{},
 	}
@@ -157,7 +157,7 @@ func (f *fakeServer) renew(ctx context.Context) {
 		m := &wire.ServerRenew{Session: f.reg.Session, Incarnation: f.inc, Wall: clock.Real.Wall()}
 		f.snapshot(func() {
 			m.Disks, m.Wall = slices.Clone(f.disks), m.Wall+int64(f.ahead)
-			m.Total, m.Free, m.Synced = 1<<40, f.room, f.copied
+			m.Total, m.Free, m.Synced = 1<<40, f.dataDir, f.copied
 			for _, g := range f.groups {
 				if f.groupBytes > 0 && len(m.Sizes) < wire.SizesMax {
 					m.Sizes = append(m.Sizes, wire.GroupSize{Group: g.ID, Bytes: f.groupBytes})

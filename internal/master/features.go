@@ -52,7 +52,7 @@ type features struct {
 }
 
 // newFeatures constructs and connects the features. A constructor must not read the store or start work.
-func newFeatures(l *lead) *features {
+func newFeatures(l *leaderCore) *features {
 	m, cfg := l.m, &l.m.cfg
 	archive := logarchive.New(l, appliedLog{l})
 	f := &features{
@@ -79,7 +79,7 @@ func newFeatures(l *lead) *features {
 		f.buckets.Feature(),
 		damaged,
 		disks.New(l, anyUnreadable, f.tiers.SetsNeeding),
-		dirpool.New(l, space.AllowanceTime),
+		dirpool.New(l, space.ReservationTime),
 		f.events.Feature(),
 		f.keys.Feature(),
 		f.keyUses.Feature(),
@@ -101,7 +101,7 @@ func newFeatures(l *lead) *features {
 }
 
 // appliedLog implements logarchive.Log.
-type appliedLog struct{ l *lead }
+type appliedLog struct{ l *leaderCore }
 
 func (a appliedLog) Position() wire.Position {
 	return wire.Position{Term: a.l.term, Index: a.l.m.store.Applied(), Nonce: a.l.record.Nonce}
@@ -115,10 +115,10 @@ func (a appliedLog) Committed(lo, hi, maxBytes uint64) []consensus.Entry {
 const sweepEvery = 5 * time.Second
 
 // coreTasks returns the core's background work, except failure detection and fencing.
-func (l *lead) coreTasks() []leader.Task {
+func (l *leaderCore) coreTasks() []leader.Task {
 	return []leader.Task{
 		{Name: "promote up-to-date replicas", Every: sweepEvery, Wake: l.wakeups.Planning.Subscribe(), Step: leader.Pass(l.startPromotions)},
-		{Name: "continue pending truncations", Wake: l.wakeups.Cuts.Subscribe(), Step: leader.Pass(l.continueCuts)},
+		{Name: "continue pending truncations", Wake: l.wakeups.LayerChanges.Subscribe(), Step: leader.Pass(l.resumeLayerChanges)},
 		{Name: "assign more placement groups to a growing file", Wake: l.grown.Subscribe(), Step: l.limitNextLayout},
 		{Name: "remove deleted files that are no longer open", Wake: l.wakeups.Closed.Subscribe(), Step: leader.Pass(l.reapOrphans)},
 		{Name: "update the list of masters", Step: leader.Pass(l.updateMembers)},

@@ -173,7 +173,7 @@ func (m *Master) forcedLosses(ctx context.Context, archived uint64) (*wire.Force
 	if err != nil {
 		return nil, err
 	}
-	s := newSurvey(m, node)
+	s := newStartupCheck(m, node)
 	silent, _ := s.askChunkservers(ctx, view)
 	out.Silent = silent[:min(len(silent), wire.SilentMax)]
 	newest, contradicted, err := s.newestPosition()

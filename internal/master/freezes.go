@@ -14,8 +14,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// joinAll is join for several layers. If a cut of any of them is under way, it returns that and starts nothing.
-func (c *cuts) joinAll(needs []*meta.NeedLayerChange, start func()) *cutting {
+// joinAll is join for several layers. If a change of any of them is in progress, it returns that and starts nothing.
+func (c *layerChanges) joinAll(needs []*meta.NeedLayerChange, start func()) *activeChange {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range needs {
@@ -24,24 +24,24 @@ func (c *cuts) joinAll(needs []*meta.NeedLayerChange, start func()) *cutting {
 		}
 	}
 	for _, n := range needs {
-		c.active[n.Layer] = &cutting{ended: make(chan struct{})}
+		c.active[n.Layer] = &activeChange{ended: make(chan struct{})}
 	}
 	start()
 	return c.active[needs[len(needs)-1].Layer]
 }
 
 // freezeTogether is cut for a namespace.NeedFreezes.
-func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedLayerChange, o *wire.Operation) error {
+func (l *leaderCore) freezeTogether(ctx context.Context, needs []*meta.NeedLayerChange, o *wire.Operation) error {
 	// One image that cannot be frozen would stop the writes to all others.
-	if slices.ContainsFunc(needs, func(n *meta.NeedLayerChange) bool { return !l.canCut(n) }) {
+	if slices.ContainsFunc(needs, func(n *meta.NeedLayerChange) bool { return !l.canChangeLayer(n) }) {
 		return ashlar.E("snapshot images", ashlar.IO, "", errors.New("a placement group of an image is unavailable; run `ashlar status`, follow its advice, and then try again"))
 	}
 	var failure error
-	k := l.cuts.joinAll(needs, func() {
+	k := l.layerChanges.joinAll(needs, func() {
 		l.Go(func() {
 			failure = l.makeFreezes(needs, o)
 			for _, n := range needs {
-				l.cuts.end(n.Layer)
+				l.layerChanges.end(n.Layer)
 			}
 		})
 	})
@@ -55,8 +55,8 @@ func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedLayerChange
 	}
 }
 
-// makeFreezes is makeCut for freezes that begin and end together. After an error, continueCuts ends them.
-func (l *lead) makeFreezes(needs []*meta.NeedLayerChange, o *wire.Operation) error {
+// makeFreezes is runLayerChange for freezes that begin and end together. After an error, resumeLayerChanges ends them.
+func (l *leaderCore) makeFreezes(needs []*meta.NeedLayerChange, o *wire.Operation) error {
 	_, err := l.do(l.ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
 		// Since the evaluation, a lease may have been granted, or the client may have abandoned o.
 		if l.leasing.BeforeFreezes(o, needs) != nil || l.superseded(o) {
@@ -78,7 +78,7 @@ func (l *lead) makeFreezes(needs []*meta.NeedLayerChange, o *wire.Operation) err
 	var wg sync.WaitGroup
 	for _, n := range needs {
 		for i := range n.Cuts {
-			wg.Go(func() { l.sendCut(&n.Cuts[i]) })
+			wg.Go(func() { l.sendLayerChange(&n.Cuts[i]) })
 		}
 	}
 	if wg.Wait(); l.ctx.Err() != nil {
@@ -99,7 +99,7 @@ func (l *lead) makeFreezes(needs []*meta.NeedLayerChange, o *wire.Operation) err
 }
 
 // finishFreezes evaluates the operation and ends its freezes in one batch. After a *leasing.Recall they still last.
-func (l *lead) finishFreezes(needs []*meta.NeedLayerChange, o *wire.Operation) error {
+func (l *leaderCore) finishFreezes(needs []*meta.NeedLayerChange, o *wire.Operation) error {
 	var refusal error
 	_, err := l.do(l.ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		done := *env

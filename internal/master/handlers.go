@@ -22,7 +22,7 @@ func (m *Master) handle(s registry) {
 	all(&wire.RequestCheckpoint{}, m.sendRequested)
 	all(&wire.ListMetadataBackups{}, m.listMetadataBackups)
 	all(&wire.GetClock{}, m.getClock)
-	all(&wire.Witness{}, m.witness)
+	all(&wire.Witness{}, m.acceptLiveness)
 	all(&wire.Raft{}, m.raft)
 	s.HandleQuick((&wire.Raft{}).Kind(), m.quickRaft)
 	all(&wire.SnapshotBegin{}, m.receiveCheckpoint)
@@ -32,7 +32,7 @@ func (m *Master) handle(s registry) {
 	s.HandleQuick((&wire.Operation{}).Kind(), m.quickOperation)
 
 	// All terms have the same rows, so the table of an empty term names the requests.
-	empty := &lead{m: &Master{cfg: Config{recovery: newRecovery()}}, info: &leader.Term{Clock: clock.Real, Wakeups: new(leader.Wakeups)}}
+	empty := &leaderCore{m: &Master{cfg: Config{recovery: newRecovery()}}, info: &leader.Term{Clock: clock.Real, Wakeups: new(leader.Wakeups)}}
 	for kind, op := range newTable(newFeatures(empty).all) {
 		if op.Serve != nil {
 			s.Handle(kind, m.serveAsLeader)
@@ -53,7 +53,7 @@ func (m *Master) serveAsLeader(ctx context.Context, r *rpc.Request) (wire.Messag
 }
 
 // coreOperations returns the core's rows of the operation table.
-func (l *lead) coreOperations() []leader.Operation {
+func (l *leaderCore) coreOperations() []leader.Operation {
 	return []leader.Operation{
 		// Clients.
 		{Request: &wire.SessionOpen{}, Serve: l.sessionOpen},

@@ -75,9 +75,9 @@ func TestAChangeOfAGroupConcernsOnlyItsOldAndNewNodes(t *testing.T) {
 	var c viewCache
 	store := mapStore{}
 	apply := func(index uint64, group ashlar.PGID, node ashlar.NodeID) {
-		g := &placement.Group{Seats: make([]placement.Seat, 1)}
+		g := &placement.Group{Slots: make([]placement.Slot, 1)}
 		g.ID, g.Members = group, []ashlar.Member{{Disk: 1, Node: node, State: ashlar.InSync}}
-		c.note(index, []kv.Op{{Key: key.Group(group)}})
+		c.record(index, []kv.Op{{Key: key.Group(group)}})
 		store[string(key.Group(group))] = key.Encode(g)
 	}
 	refresh := func(revision uint64) {

@@ -76,7 +76,7 @@ func TestARequestThatItsSessionGaveUpDoesNotComeLate(t *testing.T) {
 func TestAnAbandonedChangeIsRefusedWhileAnOlderOneWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, file := leased(t)
-		conn, l := c.dial("client"), c.leader().master.lead.Load()
+		conn, l := c.dial("client"), c.leader().master.core.Load()
 		second := h.ask(wire.LeaseExclusive, &wire.Make{Parent: dir, Name: "g", Type: ashlar.TypeFile, Open: true}).Attr.Inode
 		chmod := func(ino ashlar.Inode, mode uint16) *wire.SetAttr {
 			return &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: mode}
@@ -118,7 +118,7 @@ func TestTheCutOfAnAbandonedOperationDoesNotRemoveLaterWrites(t *testing.T) {
 				c := newCluster(t, 1, nil)
 				c.startAll()
 				c.fakeServer("s1", 1, 1)
-				conn, l := c.dial("client"), c.leader().master.lead.Load()
+				conn, l := c.dial("client"), c.leader().master.core.Load()
 				dir := c.makeVolume(conn)
 				source, e := c.makeFile(conn, dir, "source"), c.makeFile(conn, dir, "f")
 				commit := func(e *wire.Entry, size uint64) *wire.Commit {
@@ -144,7 +144,7 @@ func TestTheCutOfAnAbandonedOperationDoesNotRemoveLaterWrites(t *testing.T) {
 					need.Op, need.Pending = o, true
 					c.change(func(tx meta.Tx, _ *meta.Env) error { return namespace.BeginLayerChange(tx, need) })
 				}
-				if err := l.cut(c.ctx(), need, o); err != nil {
+				if err := l.changeLayer(c.ctx(), need, o); err != nil {
 					t.Fatal(err)
 				}
 				if c.do(conn, &wire.GetAttr{Inode: e.Attr.Inode}, e); e.Attr.Size != 200 {
@@ -161,7 +161,7 @@ func TestAnAbandonedGroupSnapshotDoesNotBegin(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
-		conn, l := c.dial("client"), c.leader().master.lead.Load()
+		conn, l := c.dial("client"), c.leader().master.core.Load()
 		var v wire.VolumeReply
 		c.do(conn, &wire.SetVolume{Name: ashlar.ImageVolume(namespace.DefaultPool), Mode: 0o755}, &v)
 		e := c.makeFile(conn, v.Root, "image")
@@ -187,7 +187,7 @@ func TestAnAbandonedGroupSnapshotDoesNotBegin(t *testing.T) {
 }
 
 // stallEvaluator queues a request that blocks the evaluator until resume is called.
-func stallEvaluator(t *testing.T, l *lead) (resume func()) {
+func stallEvaluator(t *testing.T, l *leaderCore) (resume func()) {
 	resumed := make(chan struct{})
 	l.queue <- newRequest(func(*layered, *meta.Env) (wire.Message, string, error) {
 		<-resumed
@@ -202,7 +202,7 @@ func stallEvaluator(t *testing.T, l *lead) (resume func()) {
 // abandonChange cancels a change that the leader has queued, or has evaluated but not committed.
 // The leader continues when resume is called.
 func (c *cluster) abandonChange(t *testing.T, conn *masterconn.Conn, change wire.Message, evaluated bool) (resume func()) {
-	l := c.leader().master.lead.Load()
+	l := c.leader().master.core.Load()
 	resume = stallEvaluator(t, l)
 	ctx, cancel := context.WithCancel(c.ctx())
 	done := make(chan error, 1)
@@ -275,7 +275,7 @@ func TestTheNextReadShowsTheFinalOutcomeOfAnAbandonedChange(t *testing.T) {
 func TestAnAbandonedUnlinkDoesNotRemoveAnotherClientsWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, writer, idle, dir, file := leased(t)
-		l, unlink := c.leader().master.lead.Load(), &wire.Remove{Parent: dir, Name: "f"}
+		l, unlink := c.leader().master.core.Load(), &wire.Remove{Parent: dir, Name: "f"}
 		ctx, cancel := context.WithTimeout(c.ctx(), time.Second)
 		defer cancel()
 		if err := idle.Do(ctx, root, unlink, nil); !errors.Is(err, ashlar.Timeout) {
@@ -325,7 +325,7 @@ func TestAWaitingUnlinkEndsWithItsDeadlineOrConnection(t *testing.T) {
 					}
 					if waitsFor == "evaluator" {
 						resume()
-						resume = stallEvaluator(t, c.leader().master.lead.Load())
+						resume = stallEvaluator(t, c.leader().master.core.Load())
 					}
 					synctest.Wait() // only an idle leader takes the fast path
 					ctx, cancel := context.WithTimeout(c.ctx(), time.Second)

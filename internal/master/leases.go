@@ -19,7 +19,7 @@ import (
 const delegateWait = 250 * time.Millisecond
 
 // raiseLeases serves wire.RaiseLeases.
-func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases) (wire.Message, error) {
+func (l *leaderCore) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases) (wire.Message, error) {
 	r := &wire.RaiseLeasesReply{}
 	// The lease on a file that is locked after this read is recalled first, so its holder ignores the reply.
 	writeOnce, err := l.writeOnceAmong(m.Inodes)
@@ -37,7 +37,7 @@ func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.Raise
 
 // awaitLeases returns when others' leases do not stand against an operation any
 // more. End must be called when it was evaluated again.
-func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.Recall) (end func(), err error) {
+func (l *leaderCore) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.Recall) (end func(), err error) {
 	if n.Delegated != nil {
 		return func() {}, l.features.nfs.RecallDelegations(ctx, n.Delegated)
 	}
@@ -70,7 +70,7 @@ func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.R
 }
 
 // acquire serves wire.AcquireLease: it is evaluated until the lease is granted.
-func (l *lead) acquire(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+func (l *leaderCore) acquire(ctx context.Context, o *wire.Operation) (wire.Message, error) {
 	m := o.Body.(*wire.AcquireLease)
 	if m.Mode == wire.LeaseNone {
 		return nil, ashlar.E("acquire lease", ashlar.Invalid, "", errors.New("the request does not specify a lease mode (a bug or version mismatch in the sender)"))
@@ -93,7 +93,7 @@ func (l *lead) acquire(ctx context.Context, o *wire.Operation) (wire.Message, er
 }
 
 // returnLeases serves wire.ReturnLeases.
-func (l *lead) returnLeases(o *wire.Operation) (wire.Message, error) {
+func (l *leaderCore) returnLeases(o *wire.Operation) (wire.Message, error) {
 	m := o.Body.(*wire.ReturnLeases)
 	err := l.admitted(o, func() {
 		s := l.sessions[o.Session]
@@ -114,7 +114,7 @@ func (l *lead) returnLeases(o *wire.Operation) (wire.Message, error) {
 }
 
 // inheritLeases serves wire.InheritLeases.
-func (l *lead) inheritLeases(ctx context.Context, o *wire.Operation, m *wire.InheritLeases) (wire.Message, error) {
+func (l *leaderCore) inheritLeases(ctx context.Context, o *wire.Operation, m *wire.InheritLeases) (wire.Message, error) {
 	for {
 		changed, ended := l.leases.Changed(), true
 		err := l.admitted(o, func() {
@@ -123,8 +123,8 @@ func (l *lead) inheritLeases(ctx context.Context, o *wire.Operation, m *wire.Inh
 				return
 			}
 			l.leases.Bequeath(dead.id, heir.id, m.Inodes)
-			if !dead.losing {
-				dead.losing, dead.mayReturn = true, false
+			if !dead.expiring {
+				dead.expiring, dead.mayReturn = true, false
 				l.wakeups.Failure.Notify()
 			}
 		})
@@ -141,7 +141,7 @@ func (l *lead) inheritLeases(ctx context.Context, o *wire.Operation, m *wire.Inh
 }
 
 // watchRecalls serves wire.WatchRecalls.
-func (l *lead) watchRecalls(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) watchRecalls(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	all, err := l.recalls(ctx, &r.Msg.(*wire.WatchRecalls).WatchLeases)
 	if err != nil {
 		return nil, err
@@ -150,7 +150,7 @@ func (l *lead) watchRecalls(ctx context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // recalls waits for recalls of a session's leases.
-func (l *lead) recalls(ctx context.Context, q *wire.WatchLeases) (*wire.LeaseRecalls, error) {
+func (l *leaderCore) recalls(ctx context.Context, q *wire.WatchLeases) (*wire.LeaseRecalls, error) {
 	deadline := l.m.clk.Now().Add(l.m.cfg.Lease / 2)
 	for {
 		l.sessMu.Lock()
@@ -170,7 +170,7 @@ func (l *lead) recalls(ctx context.Context, q *wire.WatchLeases) (*wire.LeaseRec
 	}
 }
 
-func (l *lead) ChangeCached(ctx context.Context, eval leader.Transaction) error {
+func (l *leaderCore) ChangeCached(ctx context.Context, eval leader.Transaction) error {
 	for {
 		_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 			env.Opens = l.leasing.OpenFiles() // see Change

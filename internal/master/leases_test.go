@@ -255,7 +255,7 @@ func TestAFileStaysForItsLeaseholder(t *testing.T) {
 func TestWhatWasReturnedThroughAnOldConnectionStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, h, _, _, file := leased(t)
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		l.sessMu.Lock()
 		old := l.sessions[h.Session()].generation - 1
 		l.sessMu.Unlock()

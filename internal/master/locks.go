@@ -42,15 +42,15 @@ func (w *waits) init() {
 	w.watches = map[watched]*request{}
 }
 
-// settle carries out what an evaluation noted of waiters, or forgets it if the
+// commit carries out what an evaluation noted of waiters, or forgets it if the
 // evaluation was undone. It returns those that are to be answered with it, and
 // whether r itself waits now.
-func (w *waits) settle(r *request, undone bool) (others []waiter, parked bool) {
+func (w *waits) commit(r *request, undone bool) (others []waiter, parked bool) {
 	if undone {
 		w.q.Discard()
 		return nil, false
 	}
-	p, outcomes, notices := w.q.Settle()
+	p, outcomes, notices := w.q.Commit()
 	for _, o := range outcomes {
 		if waiting := w.parked[o.Waiter.WaitID]; waiting != nil {
 			delete(w.parked, o.Waiter.WaitID)
@@ -121,7 +121,7 @@ func (w *waits) end(s ashlar.SessionID) {
 
 // waitLock serves a request that may wait: it is answered when it is granted.
 // Whoever does not wait any more, because its connection is lost, gets nothing.
-func (l *lead) waitLock(ctx context.Context, o *wire.Operation, id uint64) (wire.Message, error) {
+func (l *leaderCore) waitLock(ctx context.Context, o *wire.Operation, id uint64) (wire.Message, error) {
 	var req *request
 	var reply wire.Message
 	var err error
@@ -133,7 +133,7 @@ func (l *lead) waitLock(ctx context.Context, o *wire.Operation, id uint64) (wire
 			return evaluate(tx, env)
 		}
 		reply, err = l.do(ctx, req)
-		if h := meta.AsLapsedHolder(err); h != nil {
+		if h := meta.AsExpiredHolder(err); h != nil {
 			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
 				return nil, err
 			}
@@ -160,7 +160,7 @@ func (l *lead) waitLock(ctx context.Context, o *wire.Operation, id uint64) (wire
 }
 
 // watchName serves a holder's wish to hear when its lock is in the way.
-func (l *lead) watchName(ctx context.Context, o *wire.Operation, m *wire.WatchName) (wire.Message, error) {
+func (l *leaderCore) watchName(ctx context.Context, o *wire.Operation, m *wire.WatchName) (wire.Message, error) {
 	k := watched{o.Session, m.Name, m.Holder}
 	req := l.request(o)
 	evaluate := req.eval
@@ -183,7 +183,7 @@ func (l *lead) watchName(ctx context.Context, o *wire.Operation, m *wire.WatchNa
 }
 
 // listLocks serves wire.ListLocks. It runs in the evaluator, which owns the queue of waiting requests.
-func (l *lead) listLocks(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) listLocks(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ListLocks)
 	if len(m.After) == 0 {
 		l.recallLocks(ctx)
@@ -198,7 +198,7 @@ func (l *lead) listLocks(ctx context.Context, r *rpc.Request) (wire.Message, err
 }
 
 // getImageOwner serves wire.GetImageOwner.
-func (l *lead) getImageOwner(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) getImageOwner(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		reply, err := meta.ImageOwner(tx, env, r.Msg.(*wire.GetImageOwner))
 		return reply, "", err
@@ -207,13 +207,13 @@ func (l *lead) getImageOwner(ctx context.Context, r *rpc.Request) (wire.Message,
 
 // standsForNone tells whether a lock is left of those that were delegated to a session, which holds
 // none: it has returned them, or has no lease on the file any more, as when that was removed.
-func (l *lead) standsForNone(s wire.LockStatus) bool {
+func (l *leaderCore) standsForNone(s wire.LockStatus) bool {
 	return s.Lock.Owner == wire.LockDelegate && !l.leases.MayReturn(lease.Locks{Inode: s.Lock.Inode, Session: s.Session})
 }
 
 // recallLocks has sessions return the locks that they grant by themselves. Of one that does
 // not soon it stays known that all of the file is locked for it.
-func (l *lead) recallLocks(ctx context.Context) {
+func (l *leaderCore) recallLocks(ctx context.Context) {
 	_, err := l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
 		return nil, "", l.leasing.Undelegated(tx, 0)
 	}))
@@ -230,7 +230,7 @@ func (l *lead) recallLocks(ctx context.Context) {
 
 // inEvaluator has f called where no evaluation is under way, after all that was
 // asked before, and grants what can be then; not if the term has ended.
-func (l *lead) inEvaluator(f func()) {
+func (l *leaderCore) inEvaluator(f func()) {
 	req := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		f()
 		note, err := meta.RegrantLocks(tx, env)
@@ -251,9 +251,9 @@ func (l *lead) inEvaluator(f func()) {
 	}
 }
 
-// releaseEnded gives up the locks of sessions that were closed, or lost and
+// releaseEnded gives up the locks of sessions that were closed, or expired and
 // fenced.
-func (l *lead) releaseEnded(ctx context.Context) error {
+func (l *leaderCore) releaseEnded(ctx context.Context) error {
 	l.sessMu.Lock()
 	ended := make([]ashlar.SessionID, 0, len(l.ended))
 	for s := range l.ended {
@@ -276,7 +276,7 @@ func (l *lead) releaseEnded(ctx context.Context) error {
 }
 
 // sweepExpiredLocks deletes a batch of the records of locks that were not reclaimed in time.
-func (l *lead) sweepExpiredLocks(ctx context.Context) error {
+func (l *leaderCore) sweepExpiredLocks(ctx context.Context) error {
 	return l.Change(ctx, func(tx meta.Tx, env *meta.Env) (note string, err error) {
 		l.locks.swept, note = lock.SweepExpired(tx, env.Now, l.locks.swept, releaseMax)
 		return note, nil

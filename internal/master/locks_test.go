@@ -37,7 +37,7 @@ func (c *cluster) waits(conn *masterconn.Conn, id uint64, l wire.Lock) <-chan er
 
 // waiters is how many wait at the leader.
 func (c *cluster) waiters() (n int) {
-	l := c.leader().master.lead.Load()
+	l := c.leader().master.core.Load()
 	if l != nil {
 		l.inEvaluator(func() { n = l.locks.q.Len() })
 	}
@@ -205,7 +205,7 @@ func TestAWaiterThatIsGoneIsGrantedNothing(t *testing.T) {
 			t.Fatal("granted while another held it")
 		}
 		eventually(t, "nobody waits", func() bool { return c.waiters() == 0 })
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		l.inEvaluator(func() {
 			if len(l.locks.parked) != 0 {
 				t.Errorf("%d requests are still to be answered", len(l.locks.parked))
@@ -252,7 +252,7 @@ func TestAHolderHearsThatItsLockIsWanted(t *testing.T) {
 		var word wire.WatchNameReply
 		go func() { heard <- a.Do(ctx, root, &wire.WatchName{Name: "n", Holder: 3}, &word) }()
 		eventually(t, "it watches", func() (ok bool) {
-			l := c.leader().master.lead.Load()
+			l := c.leader().master.core.Load()
 			l.inEvaluator(func() { ok = len(l.locks.watches) == 1 })
 			return ok
 		})
@@ -346,13 +346,13 @@ func TestLocksOfALostSessionAreReclaimedFromTheNextLeader(t *testing.T) {
 			c.do(other, &wire.TestLock{Lock: whole(ino, wire.Shared)}, &r)
 			return !r.Found
 		})
-		term := c.leader().master.lead.Load().term
+		term := c.leader().master.core.Load().term
 		c.kill(c.leader().name)
 		var r wire.LockReply
 		held := []wire.OwnerLocks{{Class: wire.LockPOSIX, Owner: 1, Ranges: wire.LockRanges{{End: wire.LockEnd, Type: wire.Exclusive}}}}
 		c.do(conn, &wire.ReclaimLocks{Inode: ino, From: lost, Held: held}, &r)
 		// After a split vote the term in between has no record, which is a reason to refuse.
-		if now := c.leader().master.lead.Load().term; !r.Granted && now == term+1 {
+		if now := c.leader().master.core.Load().term; !r.Granted && now == term+1 {
 			t.Error("refused")
 		}
 		if c.set(other, whole(ino, wire.Shared)) == r.Granted {

@@ -61,8 +61,8 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 		now = b.Time
 		if m.concerns(b.Ops) {
 			touched = e.Index
-			if l := m.lead.Load(); l != nil {
-				l.views.note(e.Index, b.Ops)
+			if l := m.core.Load(); l != nil {
+				l.views.record(e.Index, b.Ops)
 			}
 		}
 	}
@@ -76,7 +76,7 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 	if touched != 0 {
 		m.touch(touched)
 	}
-	if l := m.lead.Load(); l != nil {
+	if l := m.core.Load(); l != nil {
 		if s.event {
 			l.features.events.Applied()
 		}
@@ -150,16 +150,16 @@ func (a *machine) LeaderChanged(now consensus.Leadership) {
 	case <-m.ctx.Done():
 		return
 	}
-	if old := m.lead.Load(); old != nil && (!now.Self || old.term != now.Term) {
-		m.lead.Store(nil)
+	if old := m.core.Load(); old != nil && (!now.Self || old.term != now.Term) {
+		m.core.Store(nil)
 		m.log.Info("this master is no longer the leader", "term", old.term)
 		m.wg.Go(old.stop)
 	}
 	m.leadership.Store(&now)
-	if !now.Self || m.lead.Load() != nil || m.ctx.Err() != nil {
+	if !now.Self || m.core.Load() != nil || m.ctx.Err() != nil {
 		return
 	}
-	l := newLead(m, now.Term)
+	l := newLeaderCore(m, now.Term)
 	if err := m.Read(l.loadFeatures); err != nil {
 		l.cancel()
 		m.handOn(err)
@@ -167,7 +167,7 @@ func (a *machine) LeaderChanged(now consensus.Leadership) {
 	}
 	m.log.Info("this master is now the leader", "term", now.Term, "applied", m.store.Applied())
 	m.touch(m.store.Applied())
-	m.lead.Store(l)
+	m.core.Store(l)
 	l.start()
 }
 
@@ -190,7 +190,7 @@ func (m *Master) handOn(err error) {
 
 // unreadable is the answer when this master's disk does not give what it holds: whoever
 // asks tries again, and finds another that leads.
-func (l *lead) unreadable(op string, err error) error {
+func (l *leaderCore) unreadable(op string, err error) error {
 	select {
 	case l.m.readFailed <- struct{}{}:
 	default:

@@ -16,13 +16,13 @@
 //
 // # Lock order
 //
-//	lead.sessMu
+//	leaderCore.sessMu
 //	    openTable.mu
-//	lead.mu          proposals in flight
+//	leaderCore.mu          proposals in flight
 //	    overlay.mu
-//	lead.viewMu
+//	leaderCore.viewMu
 //	Master.mu        who waits for which revision
-//	witnesses.mu     a leaf
+//	livenessTable.mu    a leaf
 //
 // # What survives a crash
 //
@@ -77,7 +77,7 @@ type Config struct {
 	Rack    string
 	Cluster ashlar.ClusterID
 	Secret  []byte
-	Ring    *trust.Ring // the node's; nil for one of Secret alone
+	Ring    *trust.KeyRing // the node's; nil for one of Secret alone
 	Dir     string
 	FS      vfs.FS // vfs.OS if nil
 	// Masters are the masters of a new cluster, this one among them, and where
@@ -92,9 +92,9 @@ type Config struct {
 	Meter   *meter.Node // nil: nothing is counted
 
 	Lease time.Duration // of sessions; 0 means LeaseDefault
-	Dead  time.Duration // when a silent session is lost; 0 means DeadDefault
+	Dead  time.Duration // after which a silent session expires; 0 means DeadDefault
 	Renew time.Duration // how often sessions renew; 0 means RenewDefault
-	// OrphanGrace is how long open files without a name outlive a lost session; 0 means
+	// OrphanGrace is how long open files without a name outlive an expired session; 0 means
 	// OrphanGraceDefault.
 	OrphanGrace time.Duration
 	// Trash has the settings of the trash.
@@ -107,7 +107,7 @@ type Config struct {
 	// Consensus timing; 0 means its defaults.
 	ConsensusTick time.Duration
 	ElectionTicks int
-	// SnapshotThresholdBytes is the size of the log at which it is cut; 0
+	// SnapshotThresholdBytes is the size of the log at which it is compacted; 0
 	// means consensus's default.
 	SnapshotThresholdBytes int64
 	// SegmentBytes is the size of a log segment; 0 means consensus's default.
@@ -119,9 +119,9 @@ type Config struct {
 	// BucketStepsMax, unless 0, lowers the limits on the work of one operation on a bucket, the
 	// size from which a directory is summarized, and the batches that count owners. The simulation sets it.
 	BucketStepsMax int
-	// NoWitness makes this master wait for the dead threshold even where the
+	// NoProofOfDeath makes this master wait for the dead threshold even where the
 	// end of a process is proven.
-	NoWitness bool
+	NoProofOfDeath bool
 	// CheckUnlocked, unless it is nil, fails for the extra directory of backups while its device is locked.
 	CheckUnlocked func(paths ...string) error
 	// CheckOutside, unless it is nil, fails for an extra directory that would be lost with the cluster.
@@ -158,7 +158,7 @@ func (c *Config) setDefaults() error {
 	}
 	c.addPeers(c.Learned)
 	if c.Ring == nil {
-		c.Ring = trust.NewRing(c.Secret, nil)
+		c.Ring = trust.NewKeyRing(c.Secret, nil)
 	}
 	if c.Lease == 0 {
 		c.Lease = LeaseDefault
@@ -202,8 +202,8 @@ type Master struct {
 	store *kv.Store
 	trans *transport
 
-	witnesses *witnesses
-	clocks    clusterClock
+	liveness *livenessTable
+	clocks   clusterClock
 
 	recovery   *recovery
 	waiting    atomic.Pointer[wire.Risk] // why it takes no part yet
@@ -216,7 +216,7 @@ type Master struct {
 
 	node        atomic.Pointer[consensus.Node] // nil until the group is joined
 	booted      chan struct{}                  // closed once node is set
-	lead        atomic.Pointer[lead]           // nil while following
+	core        atomic.Pointer[leaderCore]     // nil while following
 	handing     atomic.Bool                    // leadership is being handed on
 	leaving     atomic.Bool                    // it has applied its own removal, and is about to stop
 	leadership  atomic.Pointer[consensus.Leadership]
@@ -269,7 +269,7 @@ func newMaster(cfg Config, h registry) (*Master, error) {
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.trans = newTransport(m)
-	m.witnesses = newWitnesses(m)
+	m.liveness = newLivenessTable(m)
 	m.handle(h)
 	if known != nil {
 		if err := m.boot(known, false); err != nil {
@@ -327,7 +327,7 @@ func (m *Master) boot(id *identity, founder bool) error {
 	close(m.booted)
 	damaged := m.recovery.damage() != nil
 	if !founder {
-		m.wg.Go(func() { m.runSurvey(node) })
+		m.wg.Go(func() { m.runStartupCheck(node) })
 	}
 	m.wg.Go(func() { m.watchStore(node, damaged) })
 	m.wg.Go(m.runScrubs)
@@ -337,7 +337,7 @@ func (m *Master) boot(id *identity, founder bool) error {
 		case <-node.Done():
 			if m.ctx.Err() == nil {
 				m.leadership.Store(nil) // or it would name itself for ever
-				if l := m.lead.Swap(nil); l != nil {
+				if l := m.core.Swap(nil); l != nil {
 					l.stop()
 				}
 				if err := node.Err(); !errors.Is(err, consensus.ErrStopped) { // it was neither stopped nor removed
@@ -364,7 +364,7 @@ func (m *Master) fail(err error) {
 
 // dropped is consensus telling that proposals lost their place.
 func (m *Master) dropped(term, _ uint64) {
-	if l := m.lead.Load(); l != nil && l.term == term {
+	if l := m.core.Load(); l != nil && l.term == term {
 		l.void()
 	}
 }
@@ -446,7 +446,7 @@ func (m *Master) close() error {
 	m.mu.Lock() // see track
 	m.cancel()
 	m.mu.Unlock()
-	if l := m.lead.Swap(nil); l != nil {
+	if l := m.core.Swap(nil); l != nil {
 		l.stop()
 	}
 	m.wg.Wait()
@@ -454,11 +454,11 @@ func (m *Master) close() error {
 	if n := m.node.Load(); n != nil { // it may have joined while it was being stopped
 		err = n.Kill()
 	}
-	if l := m.lead.Swap(nil); l != nil {
+	if l := m.core.Swap(nil); l != nil {
 		l.stop()
 	}
 	m.trans.close()
-	m.witnesses.close()
+	m.liveness.close()
 	return errors.Join(err, m.store.Close())
 }
 
@@ -473,12 +473,12 @@ func (m *Master) Member() (id ashlar.MemberID, life uint64) {
 }
 
 // Leads tells whether this master leads and serves.
-func (m *Master) Leads() bool { return m.lead.Load() != nil }
+func (m *Master) Leads() bool { return m.core.Load() != nil }
 
 // leader returns what this master keeps while it leads, or an error that says
 // who does.
-func (m *Master) leader() (*lead, error) {
-	if l := m.lead.Load(); l != nil {
+func (m *Master) leader() (*leaderCore, error) {
+	if l := m.core.Load(); l != nil {
 		return l, nil
 	}
 	return nil, m.notLeader()
@@ -497,7 +497,7 @@ func (m *Master) leaderAddr() (addr string, term uint64) {
 		return "", 0
 	}
 	members := m.members.Load()
-	if ls.Self && m.lead.Load() != nil {
+	if ls.Self && m.core.Load() != nil {
 		return m.cfg.Addr, ls.Term
 	}
 	if ls.Leader == 0 || members == nil || ls.Self {

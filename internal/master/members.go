@@ -80,7 +80,7 @@ func (m *Master) firstMembers() []consensus.Member {
 }
 
 // initCluster writes the first records of a new cluster.
-func (l *lead) initCluster() error {
+func (l *leaderCore) initCluster() error {
 	if c, err := leader.Query(l, meta.LoadCluster); err != nil || c != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (m *Master) findLeader(ctx context.Context, r *rpc.Request) (wire.Message, 
 
 // addMaster makes a member of a master that is yet to be started. It gets its
 // vote from updateMembers once it has caught up.
-func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.AddMaster) error {
+func (m *Master) addMaster(ctx context.Context, l *leaderCore, by *rpc.Peer, q *wire.AddMaster) error {
 	if q.Name == "" || q.Addr == "" {
 		return ashlar.E("add master", ashlar.Invalid, q.Name, errors.New("a new master needs a name and an address"))
 	}
@@ -218,7 +218,7 @@ func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.A
 }
 
 // allowVote lets updateMembers promote a master that was added as a learner.
-func (l *lead) allowVote(ctx context.Context, by *rpc.Peer, mem consensus.Member) error {
+func (l *leaderCore) allowVote(ctx context.Context, by *rpc.Peer, mem consensus.Member) error {
 	return l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		k, rec := key.Master(ashlar.MemberID(mem.ID)), &masterRecord{Name: mem.Name}
 		if _, err := key.Load(tx, k, rec); err != nil || rec.Vote {
@@ -244,7 +244,7 @@ func changeMembers(ctx context.Context, clk clock.Clock, change func() error) er
 
 // removeMaster takes a master out of the group, unless those who are left
 // could agree on nothing.
-func (m *Master) removeMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.RemoveMaster) error {
+func (m *Master) removeMaster(ctx context.Context, l *leaderCore, by *rpc.Peer, q *wire.RemoveMaster) error {
 	mem, ok := m.memberNamed(q.Name)
 	if !ok {
 		return ashlar.E("remove master", ashlar.NotExist, q.Name, nil)
@@ -295,7 +295,7 @@ func votersWithout(members []consensus.MemberStatus, id uint64) (voters, active 
 	return voters, active
 }
 
-func (m *Master) transferLeader(ctx context.Context, l *lead, by *rpc.Peer, q *wire.TransferLeader) error {
+func (m *Master) transferLeader(ctx context.Context, l *leaderCore, by *rpc.Peer, q *wire.TransferLeader) error {
 	if q.Name == m.cfg.Name {
 		return nil
 	}
@@ -315,7 +315,7 @@ func (m *Master) transferLeader(ctx context.Context, l *lead, by *rpc.Peer, q *w
 	return m.node.Load().TransferLeadership(ctx)
 }
 
-func (l *lead) Masters(ctx context.Context) (consensus.Status, error) {
+func (l *leaderCore) Masters(ctx context.Context) (consensus.Status, error) {
 	st, err := l.m.node.Load().Status(ctx)
 	for i, mem := range st.Members {
 		st.Members[i].Addr = l.m.addrOf(mem.Member)
@@ -341,7 +341,7 @@ func (m *Master) memberNamed(name string) (consensus.Member, bool) {
 
 // updateMembers records which members have stored a part of the log, promotes
 // the learners that have caught up, and updates this master's address.
-func (l *lead) updateMembers(ctx context.Context) error {
+func (l *leaderCore) updateMembers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, memberCall)
 	defer cancel()
 	node := l.m.node.Load()

@@ -8,14 +8,14 @@ import (
 )
 
 // countCommit counts a proposal that was applied.
-func (l *lead) countCommit(p *proposal) {
+func (l *leaderCore) countCommit(p *proposal) {
 	if n := l.m.cfg.Meter; n != nil {
 		n.Commits.Add(0, meter.Since(p.began), false)
 	}
 }
 
 // countRecall counts a wait for leases.
-func (l *lead) countRecall(began meter.Instant) {
+func (l *leaderCore) countRecall(began meter.Instant) {
 	if n := l.m.cfg.Meter; n != nil {
 		n.Recalls.Add(0, meter.Since(began), false)
 	}

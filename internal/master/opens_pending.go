@@ -58,13 +58,13 @@ func (t *pendingOpens) release(s ashlar.SessionID, inodes []ashlar.Inode) {
 var errOpenReleased = ashlar.E("open", ashlar.NotReady, "", errors.New("the client has closed the file while this request was waiting"))
 
 // serveOpen serves a wire.Open that changes nothing.
-func serveOpen(ctx context.Context, l *lead, o *wire.Operation, ino ashlar.Inode) (wire.Message, error) {
+func serveOpen(ctx context.Context, l *leaderCore, o *wire.Operation, ino ashlar.Inode) (wire.Message, error) {
 	p := l.opens.pending.add(o.Session, ino)
 	defer l.opens.pending.remove(p, ino)
 	reply, err := l.evaluatedAs(ctx, o, func(o *wire.Operation) *request {
 		r := l.request(o)
-		register := r.settled
-		r.settled = func(reply wire.Message) {
+		register := r.batched
+		r.batched = func(reply wire.Message) {
 			if !p.released.Load() {
 				register(reply)
 			}

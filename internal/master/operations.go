@@ -23,7 +23,7 @@ const groupsWait = 500 * time.Millisecond
 
 // operation serves wire.Operation: changes and opens in the evaluator, reads
 // from committed state beside it.
-func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) operation(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	o := r.Msg.(*wire.Operation)
 	err := l.admit(o)
 	if errors.Is(err, errUndecided) {
@@ -83,13 +83,13 @@ func leasable(body wire.Message) bool {
 	return false
 }
 
-// admit refuses operations of sessions that are lost, that speak through an
+// admit refuses operations of sessions that have expired, that speak through an
 // old connection, or whose hello this leader still waits for (I-3).
-func (l *lead) admit(o *wire.Operation) error { return l.admitted(o, func() {}) }
+func (l *leaderCore) admit(o *wire.Operation) error { return l.admitted(o, func() {}) }
 
 // admitted is admit, and calls f before anything changes of what it has looked
 // at: what was sent once more through a newer connection has no effect any more.
-func (l *lead) admitted(o *wire.Operation, f func()) error {
+func (l *leaderCore) admitted(o *wire.Operation, f func()) error {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.live(o.Session)
@@ -112,7 +112,7 @@ func (l *lead) admitted(o *wire.Operation, f func()) error {
 }
 
 // release serves wire.Release.
-func (l *lead) release(o *wire.Operation, m *wire.Release) (wire.Message, error) {
+func (l *leaderCore) release(o *wire.Operation, m *wire.Release) (wire.Message, error) {
 	release := func() {
 		l.opens.pending.release(o.Session, m.Inodes)
 		l.opens.release(o.Session, m.Inodes)
@@ -125,9 +125,9 @@ func (l *lead) release(o *wire.Operation, m *wire.Release) (wire.Message, error)
 }
 
 // evaluated has an operation evaluated in order with all changes. If it needs
-// a cut, that is made first, and the operation evaluated again (I-10); so it is
+// a layer change, that is made first, and the operation evaluated again (I-10); so it is
 // when it had to wait for leases.
-func (l *lead) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+func (l *leaderCore) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, error) {
 	if m, ok := o.Body.(*wire.Open); ok && !wire.Changes(m) {
 		return serveOpen(ctx, l, o, m.Inode)
 	}
@@ -135,16 +135,16 @@ func (l *lead) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, 
 }
 
 // evaluatedAs is evaluated with the requests that as makes.
-func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire.Operation) *request) (wire.Message, error) {
+func (l *leaderCore) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire.Operation) *request) (wire.Message, error) {
 	l.prefetch(o)
-	mayBeApplied := false // a cut applies the change that began it, whereas a recall applies nothing
+	mayBeApplied := false // a layer change applies the operation that began it, whereas a recall applies nothing
 	for {
 		r := as(o)
 		if o.Seq != 0 { // the withdrawal of a lock wait must run even if it is late
 			r.abandoned = ctx.Done()
 		}
 		reply, err := l.do(ctx, r)
-		if h := meta.AsLapsedHolder(err); h != nil {
+		if h := meta.AsExpiredHolder(err); h != nil {
 			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
 				return nil, err
 			}
@@ -168,17 +168,17 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 		need := meta.AsNeedLayerChange(err)
 		if need == nil {
 			if mayBeApplied && errors.Is(err, ashlar.NoSession) && !wire.Outlives(o.Body) {
-				// The session was lost meanwhile. A plain refusal would say that
+				// The session has expired meanwhile. A plain refusal would say that
 				// nothing was done, and it would be done again under another.
 				err = ashlar.E("operation", ashlar.OutcomeUnknown, "", errors.New("the session expired while the request was in progress"))
 			}
 			l.closePublished(o, err)
 			return reply, err
 		}
-		if need.Enlarges && !l.canCut(need) {
+		if need.Enlarges && !l.canChangeLayer(need) {
 			return nil, ashlar.E("resize", ashlar.NotReady, "", errors.New("a placement group of the image is unavailable"))
 		}
-		if err := l.cut(ctx, need, o); err != nil {
+		if err := l.changeLayer(ctx, need, o); err != nil {
 			return nil, err
 		}
 		mayBeApplied = wire.Changes(o.Body) // a lease request can need a freeze too
@@ -186,7 +186,7 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 }
 
 // request makes an operation one for the evaluator.
-func (l *lead) request(o *wire.Operation) *request {
+func (l *leaderCore) request(o *wire.Operation) *request {
 	fresh := false // not answered from what is kept of an earlier try
 	r := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		if err := l.hear(o); err != nil {
@@ -201,7 +201,7 @@ func (l *lead) request(o *wire.Operation) *request {
 		return reply, note, err
 	})
 	r.session, r.namesObject = o.Session, leasing.NamesObject(o)
-	r.settled = func(reply wire.Message) {
+	r.batched = func(reply wire.Message) {
 		for _, ino := range leasing.Opened(o.Body, reply) {
 			l.opens.add(o.Session, ino)
 		}
@@ -213,7 +213,7 @@ func (l *lead) request(o *wire.Operation) *request {
 }
 
 // closePublished closes the staged file that an S3 operation has published.
-func (l *lead) closePublished(o *wire.Operation, err error) {
+func (l *leaderCore) closePublished(o *wire.Operation, err error) {
 	if err != nil {
 		return
 	}
@@ -227,7 +227,7 @@ func (l *lead) closePublished(o *wire.Operation, err error) {
 
 // read evaluates a read on a view of the committed state: every change that
 // was acknowledged is in it (I-2).
-func (l *lead) read(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+func (l *leaderCore) read(ctx context.Context, o *wire.Operation) (wire.Message, error) {
 	if !l.m.node.Load().LeaseValid() {
 		if err := l.m.node.Load().ReadIndex(ctx); err != nil {
 			return nil, err
@@ -263,7 +263,7 @@ func (l *lead) read(ctx context.Context, o *wire.Operation) (wire.Message, error
 }
 
 // readOnce evaluates a read on a snapshot. If visited is not nil, it receives the inodes that were read.
-func (l *lead) readOnce(o *wire.Operation, visited *leasing.Visited) (wire.Message, error) {
+func (l *leaderCore) readOnce(o *wire.Operation, visited *leasing.Visited) (wire.Message, error) {
 	pattern := pointReads
 	if _, ok := o.Body.(*wire.ListObjects); ok {
 		pattern = listingReads
@@ -283,7 +283,7 @@ func (l *lead) readOnce(o *wire.Operation, visited *leasing.Visited) (wire.Messa
 }
 
 // env returns the environment for an evaluation that starts now.
-func (l *lead) env() *meta.Env {
+func (l *leaderCore) env() *meta.Env {
 	env := l.baseEnv
 	env.Now, env.Ahead = l.times()
 	env.Uptime, env.Opens = l.features.buckets.Uptime(), l.leasing.OpenFiles()
@@ -292,7 +292,7 @@ func (l *lead) env() *meta.Env {
 
 // getGroups answers where groups are, after the first one's epoch has passed
 // After or a while.
-func (l *lead) getGroups(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) getGroups(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.GetGroups)
 	deadline := l.m.clk.Now().Add(groupsWait)
 	for {
@@ -335,7 +335,7 @@ func groupsReply(v *placement.View, q *wire.GetGroups) *wire.GroupsReply {
 	return out
 }
 
-func (l *lead) Wait(ctx context.Context, ch <-chan struct{}, d time.Duration) error {
+func (l *leaderCore) Wait(ctx context.Context, ch <-chan struct{}, d time.Duration) error {
 	var timer timer // a nil channel is never ready
 	if d != leader.Forever {
 		timer = timeout(l.m.clk, d)

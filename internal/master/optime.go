@@ -18,7 +18,7 @@ const timeStoreInterval = 10 * time.Second
 // never goes back. It follows the cluster time forward. After a small step back, it runs at three
 // quarters of its speed until the cluster time has caught up, and timestamps use it too. After a
 // large step back, it stays ahead and runs at full speed, and timestamps use the cluster time.
-func (l *lead) times() (now, ahead int64) {
+func (l *leaderCore) times() (now, ahead int64) {
 	l.timeMu.Lock()
 	defer l.timeMu.Unlock()
 	wall, at := l.m.clusterTime(), l.m.clk.Now()
@@ -31,14 +31,14 @@ func (l *lead) times() (now, ahead int64) {
 	return l.now, 0
 }
 
-func (l *lead) OperationTime() int64 {
+func (l *leaderCore) OperationTime() int64 {
 	now, _ := l.times()
 	return now
 }
 
 // resumeTime starts the operation time of a term from the stored one. If that is ahead of the
 // cluster time, the previous leader may have signed tickets until it was due to store it again.
-func (l *lead) resumeTime(stored int64) {
+func (l *leaderCore) resumeTime(stored int64) {
 	if l.now, l.nowAt = stored, l.m.clk.Now(); stored-l.m.clusterTime() > int64(wire.ClockSkewMax) {
 		l.now += int64(timeStoreInterval + sweepEvery)
 	}
@@ -46,7 +46,7 @@ func (l *lead) resumeTime(stored int64) {
 
 // storeTime stores the operation time while the next leader cannot derive it from the cluster time.
 // Otherwise that leader could drop a fence before the session's last ticket has expired (I-7).
-func (l *lead) storeTime(ctx context.Context) error {
+func (l *leaderCore) storeTime(ctx context.Context) error {
 	if now, ahead := l.times(); ahead == 0 || now-l.m.storedTime() < int64(timeStoreInterval) {
 		return nil
 	}
@@ -58,6 +58,6 @@ func (l *lead) storeTime(ctx context.Context) error {
 
 // storedTime returns the operation time of the last applied change, or 0 if that is unreadable.
 func (m *Master) storedTime() int64 {
-	stored, _ := leader.Query(m, meta.Time) // newLead reports a damaged record
+	stored, _ := leader.Query(m, meta.Time) // newLeaderCore reports a damaged record
 	return stored
 }

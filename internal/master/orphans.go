@@ -63,7 +63,7 @@ func (b *orphanBound) first(read func(func(meta.Tx) error) error) (ino ashlar.In
 
 // changeOrphans calls change for each orphan that due selects, in batches, starting at from. due sees the
 // committed state, so change has to check again.
-func (l *lead) changeOrphans(from ashlar.Inode, note string, due func(meta.Tx, ashlar.Inode) bool, change func(tx meta.Tx, now int64, ino ashlar.Inode) error) error {
+func (l *leaderCore) changeOrphans(from ashlar.Inode, note string, due func(meta.Tx, ashlar.Inode) bool, change func(tx meta.Tx, now int64, ino ashlar.Inode) error) error {
 	for l.ctx.Err() == nil {
 		var orphans, batch []ashlar.Inode
 		err := l.Read(func(tx meta.Tx) error {
@@ -97,7 +97,7 @@ func (l *lead) changeOrphans(from ashlar.Inode, note string, due func(meta.Tx, a
 
 // reapOrphans removes inodes without names that no client has open any more. It also ends the retention
 // of orphans whose client has come back, so that their space is free as soon as they are closed.
-func (l *lead) reapOrphans(context.Context) error {
+func (l *leaderCore) reapOrphans(context.Context) error {
 	if !l.opens.complete() {
 		return nil
 	}
@@ -123,12 +123,12 @@ func (l *lead) reapOrphans(context.Context) error {
 	})
 }
 
-// retainOrphans keeps the orphans of a lost session for Config.OrphanGrace if its client may come
+// retainOrphans keeps the orphans of an expired session for Config.OrphanGrace if its client may come
 // back. It is called before the session's open files and leases are released.
-func (l *lead) retainOrphans(id ashlar.SessionID) error {
+func (l *leaderCore) retainOrphans(id ashlar.SessionID) error {
 	l.sessMu.Lock()
 	s := l.sessions[id]
-	mayReturn := s != nil && s.mayReturn && !l.m.witnesses.isDead(s.process) && !l.revoked(s)
+	mayReturn := s != nil && s.mayReturn && !l.m.liveness.isDead(s.process) && !l.revoked(s)
 	known := mayReturn && s.hello // otherwise any orphan may be one of its files
 	l.sessMu.Unlock()
 	if !mayReturn {

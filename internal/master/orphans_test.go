@@ -23,7 +23,7 @@ func pausedWithOrphans(t *testing.T, grace time.Duration) (*cluster, []ashlar.In
 	open, leased := h.ask(wire.LeaseNone, m).Attr.Inode, h.ask(wire.LeaseNone, m).Attr.Inode
 	h.ask(wire.LeaseExclusive, &wire.AcquireLease{Inode: leased, Mode: wire.LeaseExclusive})
 	c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{leased}}, nil)
-	id, l := h.Session(), c.leader().master.lead.Load()
+	id, l := h.Session(), c.leader().master.core.Load()
 	h.rpc.Close()
 	eventually(t, "the session is fenced and released", func() bool {
 		s, err := session.Get(&readTx{store: l.m.store}, id)
@@ -34,7 +34,7 @@ func pausedWithOrphans(t *testing.T, grace time.Duration) (*cluster, []ashlar.In
 
 // orphansLeft returns how many orphans a pass of the leader leaves.
 func (c *cluster) orphansLeft() int {
-	l := c.leader().master.lead.Load()
+	l := c.leader().master.core.Load()
 	c.reapOrphans()
 	return len(namespace.Orphans(&readTx{store: l.m.store}, 0, reapMax))
 }
@@ -45,7 +45,7 @@ func TestOrphansOfALostSessionStayUntilTheirClientClosesThem(t *testing.T) {
 		c.kill("m1")
 		c.start(c.peers[0])
 		back := c.dial("back")
-		eventually(t, "every session has said hello", c.leader().master.lead.Load().opens.complete)
+		eventually(t, "every session has said hello", c.leader().master.core.Load().opens.complete)
 		if n := c.orphansLeft(); n != len(orphans) {
 			t.Fatalf("%d of %d orphans are left", n, len(orphans))
 		}
@@ -86,7 +86,7 @@ func TestAnOpenThatAReleaseOvertakesCountsOnlyIfItsClientStillWaits(t *testing.T
 			h.give(ino, wire.LeaseShared, false)
 			err := <-opened
 			synctest.Wait()
-			if open := c.leader().master.lead.Load().opens.has(other.Session(), ino); open == abandoned || (err != nil) != abandoned {
+			if open := c.leader().master.core.Load().opens.has(other.Session(), ino); open == abandoned || (err != nil) != abandoned {
 				t.Errorf("abandoned %v: open %v, error %v", abandoned, open, err)
 			}
 		})

@@ -66,8 +66,8 @@ func (o *overlay) undo(key string, old item, had bool) {
 	}
 }
 
-// settle forgets the writes of an entry that was applied.
-func (o *overlay) settle(index uint64, ops []kv.Op) {
+// dropApplied forgets the writes of an entry that was applied.
+func (o *overlay) dropApplied(index uint64, ops []kv.Op) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.settled = max(o.settled, index)
@@ -170,7 +170,7 @@ func (t *layered) Changed(k []byte) bool {
 	return slices.ContainsFunc(t.ops[t.mark:], func(op kv.Op) bool { return bytes.Equal(op.Key, k) })
 }
 
-func (t *layered) note(it item) {
+func (t *layered) record(it item) {
 	if it.index > t.depends {
 		t.depends = it.index
 	}
@@ -178,7 +178,7 @@ func (t *layered) note(it item) {
 
 func (t *layered) Get(k []byte) ([]byte, bool) {
 	if it, ok := t.over.get(k); ok {
-		t.note(it)
+		t.record(it)
 		return it.value, !it.deleted
 	}
 	v, ok, err := getStored(t, t.store, k)
@@ -226,7 +226,7 @@ func (t *layered) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 	over := t.over.within(lo, hi)
 	i, more := 0, true
 	emit := func(n *namedItem) bool {
-		t.note(n.item)
+		t.record(n.item)
 		return n.deleted || fn([]byte(n.key), n.value)
 	}
 	err := t.store.Scan(lo, hi, false, func(k, v []byte) bool {

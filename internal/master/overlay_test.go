@@ -29,7 +29,7 @@ func TestTheOverlayShowsWhatIsProposedOverWhatIsApplied(t *testing.T) {
 			if err := store.Apply(p.ops, p.index); err != nil {
 				t.Fatal(err)
 			}
-			over.settle(p.index, p.ops)
+			over.dropApplied(p.index, p.ops)
 		}
 		for index := uint64(1); index < 60; index++ {
 			tx.index, tx.ops, tx.bytes = index, nil, 0
@@ -138,7 +138,7 @@ func TestAReadNotesWhatItDependsOn(t *testing.T) {
 	if err := store.Apply(ops, 5); err != nil {
 		t.Fatal(err)
 	}
-	tx.over.settle(5, ops)
+	tx.over.dropApplied(5, ops)
 	tx.begin()
 	if v, ok := tx.Get([]byte("a")); !ok || string(v) != "1" || tx.depends != 0 {
 		t.Fatalf("once applied: %q, %v, depends on %d", v, ok, tx.depends)

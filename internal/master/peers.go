@@ -68,8 +68,8 @@ func (r *Role) getMembership(ctx context.Context, q *rpc.Request) (wire.Message,
 	return r.describe(ctx, r.now.Load()), nil
 }
 
-// describe returns this node's view of the group during a turn.
-func (r *Role) describe(ctx context.Context, t *turn) *wire.Membership {
+// describe returns this node's view of the group during a run.
+func (r *Role) describe(ctx context.Context, t *masterRun) *wire.Membership {
 	out := &wire.Membership{Name: r.cfg.Name, Addr: r.cfg.Addr, Member: t.member, History: t.history}
 	m := t.master
 	if m == nil || m.node.Load() == nil {
@@ -84,7 +84,7 @@ func (r *Role) describe(ctx context.Context, t *turn) *wire.Membership {
 	if st.Last > 0 {
 		out.Term = st.Term
 	}
-	l := m.lead.Load()
+	l := m.core.Load()
 	out.Leads = l != nil && l.term == st.Term && node.LeaseValid()
 	for _, mem := range st.Members {
 		out.Masters = append(out.Masters, wire.MasterAddr{ID: ashlar.MemberID(mem.ID), Name: mem.Name, Addr: m.addrOf(mem.Member), Learner: mem.Learner})
@@ -130,14 +130,14 @@ func (m *Master) locate(peers []*wire.Membership) {
 			continue
 		}
 		m.trans.setLocated(mem.ID, addr)
-		if l := m.lead.Load(); l != nil && addr != mem.Addr {
+		if l := m.core.Load(); l != nil && addr != mem.Addr {
 			l.info.LogFailure("cannot record the new address of a master", l.moveMaster(mem, addr))
 		}
 	}
 }
 
 // moveMaster records the new address of a member.
-func (l *lead) moveMaster(mem consensus.Member, addr string) error {
+func (l *leaderCore) moveMaster(mem consensus.Member, addr string) error {
 	ctx, cancel := context.WithTimeout(l.ctx, memberCall)
 	defer cancel()
 	err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {

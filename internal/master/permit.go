@@ -24,14 +24,14 @@ func sessionKey(h *wire.Holder) wire.KeyID {
 
 // serve checks the sender's release and rights, serves the request, and filters
 // the reply by those rights.
-func (l *lead) serve(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) serve(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	if err := l.features.releases.Admit(r); err != nil {
 		return nil, err
 	}
 	if err := l.features.keys.Admit(ctx, r); err != nil {
 		return nil, l.m.wrap(err)
 	}
-	l.features.keyUses.Note(&r.Peer.Holder)
+	l.features.keyUses.RecordUse(&r.Peer.Holder)
 	if err := l.permit(r); err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (l *lead) serve(ctx context.Context, r *rpc.Request) (wire.Message, error) 
 }
 
 // permit refuses a request in another's session, and one beyond the rights or totals of a key.
-func (l *lead) permit(r *rpc.Request) error {
+func (l *leaderCore) permit(r *rpc.Request) error {
 	h := &r.Peer.Holder
 	if o, ok := r.Msg.(*wire.Operation); ok {
 		o.Client = r.Peer.Incarnation
@@ -75,7 +75,7 @@ func permitted(tx meta.Tx, o *wire.Operation) error {
 }
 
 // show returns an answer as it is for the holder who has asked.
-func (l *lead) show(r *rpc.Request, reply wire.Message, err error) (wire.Message, error) {
+func (l *leaderCore) show(r *rpc.Request, reply wire.Message, err error) (wire.Message, error) {
 	if h := &r.Peer.Holder; err == nil && !h.Administers() {
 		err = l.Read(func(tx meta.Tx) error { return rights.Show(tx, l.m.cfg.Ring, h, r.Msg, reply) })
 	}
@@ -83,7 +83,7 @@ func (l *lead) show(r *rpc.Request, reply wire.Message, err error) (wire.Message
 }
 
 // ownSession refuses a request that names a session of another key as if there were none.
-func (l *lead) ownSession(key wire.KeyID, m wire.Message) error {
+func (l *leaderCore) ownSession(key wire.KeyID, m wire.Message) error {
 	switch m := m.(type) {
 	case *wire.SessionRenew:
 		return l.owns(key, m.Session)
@@ -102,7 +102,7 @@ func (l *lead) ownSession(key wire.KeyID, m wire.Message) error {
 	return nil
 }
 
-func (l *lead) owns(key wire.KeyID, id ashlar.SessionID) error {
+func (l *leaderCore) owns(key wire.KeyID, id ashlar.SessionID) error {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	if s := l.sessions[id]; s == nil && key != 0 || s != nil && s.key != key {
@@ -112,7 +112,7 @@ func (l *lead) owns(key wire.KeyID, id ashlar.SessionID) error {
 }
 
 // owned is owns for asking about a session that is over.
-func (l *lead) owned(key wire.KeyID, id ashlar.SessionID) error {
+func (l *leaderCore) owned(key wire.KeyID, id ashlar.SessionID) error {
 	return l.Read(func(tx meta.Tx) error {
 		of, err := session.KeyOf(tx, id)
 		if err == nil && of != key {
@@ -123,13 +123,13 @@ func (l *lead) owned(key wire.KeyID, id ashlar.SessionID) error {
 }
 
 // revoked tells whether a session's key was revoked.
-func (l *lead) revoked(s *clientSession) bool {
+func (l *leaderCore) revoked(s *clientSession) bool {
 	_, found := slices.BinarySearch(l.m.cfg.Ring.Trust().Revoked, s.key)
 	return found && s.key != 0
 }
 
 // whyRevoked returns the cause of the end of a session whose key is revoked.
-func (l *lead) whyRevoked(s *clientSession) string {
+func (l *leaderCore) whyRevoked(s *clientSession) string {
 	if slices.Contains(l.m.cfg.Ring.Trust().Expired, s.key) {
 		return "its key has expired"
 	}

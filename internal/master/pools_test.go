@@ -126,7 +126,7 @@ func TestAPoolOfADirectoryIsDeletedAfterItsFiles(t *testing.T) {
 		}
 		began := time.Now()
 		c.do(c.conn, &wire.AssignPool{Inode: c.dir, Pool: "other"}, nil)
-		if took := time.Since(began); took <= space.AllowanceTime {
+		if took := time.Since(began); took <= space.ReservationTime {
 			t.Errorf("the pool gets files after %v, while older space reservations hold", took)
 		}
 		refused("assigned to vol:/d")

@@ -17,11 +17,11 @@ import (
 // into the cache. Many dry runs can wait for the disk at once.
 
 // checkStoreSize decides whether operations need a dry run.
-func (l *lead) checkStoreSize() { l.prefetching.Store(l.m.store.Stats().ExceedsCache()) }
+func (l *leaderCore) checkStoreSize() { l.prefetching.Store(l.m.store.Stats().ExceedsCache()) }
 
 // prefetch reads the keys that an operation will need. It changes nothing, and ignores errors: the
 // evaluator meets them again and reports them.
-func (l *lead) prefetch(o *wire.Operation) {
+func (l *leaderCore) prefetch(o *wire.Operation) {
 	if !l.prefetching.Load() {
 		return
 	}
@@ -45,7 +45,7 @@ func (l *lead) prefetch(o *wire.Operation) {
 	}
 }
 
-// reservingNothing is a meta.Space that gives clients no allowance.
+// reservingNothing is a meta.Space that gives clients no reservation.
 type reservingNothing struct{ *space.Tracker }
 
 func (reservingNothing) Allow(uint32, ashlar.SessionID) (uint64, time.Duration) { return 0, 0 }

@@ -50,7 +50,7 @@ func TestTheEvaluatorReadsNoColdKeysOfAStoreThatExceedsItsCache(t *testing.T) {
 			t.Fatal(err)
 		}
 		flushed.Store(true)
-		eventually(t, "the leader notices the size of the store", m.lead.Load().prefetching.Load)
+		eventually(t, "the leader notices the size of the store", m.core.Load().prefetching.Load)
 		byEvaluator.Store(0)
 		c.do(conn, &wire.Make{Parent: made[100].Attr.Inode, Name: "new", Type: ashlar.TypeDir, Mode: 0o755}, &wire.Entry{})
 		c.do(conn, &wire.Remove{Parent: dir, Name: name(400), Dir: true}, nil)

@@ -24,7 +24,7 @@ func (m *Master) quickRaft(r *rpc.Request, _ bool) (wire.Message, error, rpc.Out
 // quickOperation answers a read, or evaluates and proposes a change whose
 // answer follows when it is applied.
 func (m *Master) quickOperation(r *rpc.Request, alone bool) (wire.Message, error, rpc.Outcome) {
-	l, n := m.lead.Load(), m.node.Load()
+	l, n := m.core.Load(), m.node.Load()
 	if !alone || l == nil || n == nil || !m.initialised.Load() || !n.LeaseValid() {
 		return nil, nil, rpc.Declined
 	}
@@ -75,16 +75,16 @@ func (m *Master) quickOperation(r *rpc.Request, alone bool) (wire.Message, error
 const quickJournalMax = 8
 
 // confirmed is confirm for who cannot wait.
-func (l *lead) confirmed() bool { return l.m.node.Load().LeaseValid() && l.m.lead.Load() == l }
+func (l *leaderCore) confirmed() bool { return l.m.node.Load().LeaseValid() && l.m.core.Load() == l }
 
 // changeNow is evaluated without a goroutine of its own.
-func (l *lead) changeNow(r *rpc.Request, o *wire.Operation) bool {
+func (l *leaderCore) changeNow(r *rpc.Request, o *wire.Operation) bool {
 	if l.prefetching.Load() {
 		return false // it may have to wait for the disk
 	}
 	q := l.request(o)
 	q.then = func(a answer) {
-		if meta.AsNeedLayerChange(a.err) == nil && leasing.AsRecall(a.err) == nil && meta.AsLapsedHolder(a.err) == nil && (!a.bare || l.confirmed()) {
+		if meta.AsNeedLayerChange(a.err) == nil && leasing.AsRecall(a.err) == nil && meta.AsExpiredHolder(a.err) == nil && (!a.bare || l.confirmed()) {
 			r.Answer(l.show(r, a.reply, a.err))
 			return
 		}

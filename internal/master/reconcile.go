@@ -183,7 +183,7 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 		return nil, err
 	}
 	if p := &r.report; len(p.Changes)+len(p.MissingDisks)+p.OutdatedGroups > 0 {
-		if err := key.NoteRecovery(tx, 0); err != nil {
+		if err := key.RecordRecovery(tx, 0); err != nil {
 			return nil, err
 		}
 	}
@@ -198,17 +198,17 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 func (r *reconciliation) holdCleanup() error {
 	if !r.report.Exact {
 		key.StoreMark(r.tx, key.CleanupHold())
-		r.note("no space is freed until you have checked the changed files and run `ashlar metadata release-cleanup --force`")
-		r.note("the restore cannot list every file that was renamed, replaced or rolled back after this metadata was saved; " +
+		r.addNote("no space is freed until you have checked the changed files and run `ashlar metadata release-cleanup --force`")
+		r.addNote("the restore cannot list every file that was renamed, replaced or rolled back after this metadata was saved; " +
 			"if you had rolled a volume back, copy the files that you need from that snapshot before you delete it")
 	} else if !r.behind {
 		return nil
 	}
-	r.note("S3 keys, users, passwords and access rules that you revoked or changed after this metadata was saved are valid again; " +
+	r.addNote("S3 keys, users, passwords and access rules that you revoked or changed after this metadata was saved are valid again; " +
 		"check `ashlar key list`, `ashlar console user list`, `ashlar smb user list` and `ashlar target account list` now, and repeat those changes")
 	all, err := trash.All(r.tx)
 	if slices.ContainsFunc(all, func(t trash.Info) bool { return t.Entries > 0 || t.Deleted != nil }) {
-		r.note("if you restored something from the trash after this metadata was saved, it is in the trash again, and will expire; " +
+		r.addNote("if you restored something from the trash after this metadata was saved, it is in the trash again, and will expire; " +
 			"check `ashlar trash list` now, also with --images and with --volumes")
 	}
 	return err
@@ -238,7 +238,7 @@ func (r *reconciliation) beginHistory() error {
 		}
 	}
 	if cluster.History > history {
-		r.note("this metadata is older than the last restore or forced quorum; the log archive has none of the changes since then")
+		r.addNote("this metadata is older than the last restore or forced quorum; the log archive has none of the changes since then")
 	}
 	cluster.History++
 	key.Store(tx, key.Cluster(), cluster)
@@ -268,7 +268,7 @@ func (r *reconciliation) keepTrust(now int64) error {
 	}
 	if r.resetKeys {
 		authority.Reset(r.tx)
-		r.note("all keys are invalid, except S3 keys: create new ones with `ashlar key create`. " +
+		r.addNote("all keys are invalid, except S3 keys: create new ones with `ashlar key create`. " +
 			"If the cluster secret has changed, also replace the S3 keys and the stored passwords and secrets")
 		return nil
 	}
@@ -285,19 +285,19 @@ func (r *reconciliation) keepTrust(now int64) error {
 		return err
 	}
 	if note != "" {
-		r.note(note)
+		r.addNote(note)
 	}
 	if authority.RevokesUnlisted(r.tx) {
-		r.note("client keys that were created after the restored metadata are revoked, because of an earlier `ashlar key revoke --unlisted`; create them again")
+		r.addNote("client keys that were created after the restored metadata are revoked, because of an earlier `ashlar key revoke --unlisted`; create them again")
 	} else {
-		r.note("client keys that were created after the restored metadata still work, and appear in `ashlar key list` when they are next used; " +
+		r.addNote("client keys that were created after the restored metadata still work, and appear in `ashlar key list` when they are next used; " +
 			"to revoke all that have not appeared yet, run `ashlar key revoke --unlisted`")
 	}
 	settings := authority.Newest([]wire.Trust{s.Trust, *newest})
 	settings.SecretRetired = settings.SecretRetired || note != "" // a rotation has retired it
 	reopened, err := authority.Reconcile(r.tx, now, remembered, settings, r.c.Ring.Credential() == nil)
 	if reopened {
-		r.note("the cluster secret gives access again, until all nodes have started and have certificates")
+		r.addNote("the cluster secret gives access again, until all nodes have started and have certificates")
 	}
 	if err != nil {
 		return err
@@ -305,7 +305,7 @@ func (r *reconciliation) keepTrust(now int64) error {
 	return keydetails.RevokeS3KeysAgain(r.tx, now)
 }
 
-func (r *reconciliation) note(text string) { r.report.Notes = append(r.report.Notes, text) }
+func (r *reconciliation) addNote(text string) { r.report.Notes = append(r.report.Notes, text) }
 
 func (r *reconciliation) placeGroups(now int64, firstNew ashlar.PGID) ([]placement.GroupSource, error) {
 	var contents []*wire.NodeContents
@@ -329,10 +329,10 @@ func (r *reconciliation) placeGroups(now int64, firstNew ashlar.PGID) ([]placeme
 		}
 	}
 	for _, name := range placed.Pools {
-		r.note(fmt.Sprintf("the disks hold a pool that the metadata lacks; it is now called %s, and you must set its labels and rules again", name))
+		r.addNote(fmt.Sprintf("the disks hold a pool that the metadata lacks; it is now called %s, and you must set its labels and rules again", name))
 	}
 	for _, p := range placed.Raised {
-		r.note(fmt.Sprintf("pool %s keeps the %d replicas that the disks hold, although the restored metadata had %d; to return to that number, run `ashlar pool set %[1]s --replicas %[3]d --force`",
+		r.addNote(fmt.Sprintf("pool %s keeps the %d replicas that the disks hold, although the restored metadata had %d; to return to that number, run `ashlar pool set %[1]s --replicas %[3]d --force`",
 			p.Name, p.To, p.From))
 	}
 	if len(placed.Missing) > 0 && !r.withoutMissing && !r.check {

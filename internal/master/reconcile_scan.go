@@ -154,7 +154,7 @@ func (r *reconciliation) matchFiles(ctx context.Context, now int64, groups []pla
 		return r.matchFiles(ctx, now, groups, firstNew) // comparing the replicas can change the sources
 	}
 	if r.report.Changes, err = run.Finish(); run.DoubtsSnapshots() {
-		r.note("`ashlar metadata changes` lists volume snapshots as written or incomplete; if you deleted such a snapshot after this metadata was saved, delete it again")
+		r.addNote("`ashlar metadata changes` lists volume snapshots as written or incomplete; if you deleted such a snapshot after this metadata was saved, delete it again")
 	}
 	return err
 }

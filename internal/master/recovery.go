@@ -130,7 +130,7 @@ func (r *recovery) isLogIncomplete() bool {
 	return r.logIncomplete
 }
 
-func (r *recovery) noteRepair(cause error, now clock.Time) {
+func (r *recovery) recordRepair(cause error, now clock.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.storeDamage, r.repaired, r.repairedAt = nil, cause, now

@@ -214,7 +214,7 @@ func TestANewTermSkipsSessionsAndFenceRevisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, lasting)
 		issue := func() (id, fence uint64) {
-			l := c.leader().master.lead.Load()
+			l := c.leader().master.core.Load()
 			err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (_ string, err error) {
 				if err := l.beginTerm(tx); err != nil {
 					return "", err

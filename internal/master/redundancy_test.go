@@ -82,7 +82,7 @@ func (s *growingSite) update(o admin.PoolOptions) {
 // forgetChoice leaves the pool default as a release before 0.16.0 has stored it.
 func (s *growingSite) forgetChoice() {
 	s.t.Helper()
-	err := s.leader().master.lead.Load().Change(s.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
+	err := s.leader().master.core.Load().Change(s.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 		p, _, err := placement.FindPool(tx, "default")
 		tx.Delete(key.PoolChoice(p.ID))
 		key.StoreMark(tx, key.Placement(1))

@@ -27,7 +27,7 @@ type refusedNode struct {
 }
 
 // checkDisks serves wire.CheckDisks.
-func (l *lead) checkDisks(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) checkDisks(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	v, err := l.Placement()
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func (l *lead) checkDisks(ctx context.Context, r *rpc.Request) (wire.Message, er
 
 // refusalOf returns why checkPositions or register would refuse a disk, and what to do. The cause is
 // empty for any other disk, including a disk which shows that the masters themselves are behind.
-func (l *lead) refusalOf(tx meta.Tx, v *placement.View, node string, in *wire.OfferedDisk) (cause, next string, err error) {
+func (l *leaderCore) refusalOf(tx meta.Tx, v *placement.View, node string, in *wire.OfferedDisk) (cause, next string, err error) {
 	foreign, err := isForeign(tx, in.Position, l.m.store.Applied())
 	if err != nil {
 		return "", "", err
@@ -93,7 +93,7 @@ func (l *lead) refusalOf(tx meta.Tx, v *placement.View, node string, in *wire.Of
 }
 
 // refusedDisks returns the refused disks of the nodes that are running, by node.
-func (l *lead) refusedDisks() map[string][]status.RefusedDisk {
+func (l *leaderCore) refusedDisks() map[string][]status.RefusedDisk {
 	out := map[string][]status.RefusedDisk{}
 	l.refused.Range(func(name, v any) bool {
 		n := v.(refusedNode)

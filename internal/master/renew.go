@@ -11,7 +11,7 @@ import (
 )
 
 // renewEpoch serves wire.RenewEpoch.
-func (l *lead) renewEpoch(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) renewEpoch(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.RenewEpoch)
 	node, err := l.Chunkserver(q.Session)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 // Chunkservers send these reports in addition to their lease renewals.
 
 // reportSpace serves wire.ReportSpace.
-func (l *lead) reportSpace(_ context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) reportSpace(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ReportSpace)
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
@@ -34,7 +34,7 @@ func (s *server) usage(in *wire.DiskInfo, at int64) placement.Usage {
 }
 
 // reportReserve serves wire.ReportReserve.
-func (l *lead) reportReserve(_ context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) reportReserve(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ReportReserve)
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
@@ -47,7 +47,7 @@ func (l *lead) reportReserve(_ context.Context, r *rpc.Request) (wire.Message, e
 }
 
 // reportCatalogs serves wire.ReportCatalogs.
-func (l *lead) reportCatalogs(_ context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) reportCatalogs(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ReportCatalogs)
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
@@ -63,7 +63,7 @@ func (l *lead) reportCatalogs(_ context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // reportMissingFiles serves wire.ReportMissingFiles.
-func (l *lead) reportMissingFiles(_ context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) reportMissingFiles(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ReportMissingFiles)
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()

@@ -28,19 +28,19 @@ type restarts map[ashlar.NodeID]restart
 
 // restart is an incarnation that is over, and the process of the next.
 type restart struct {
-	placement.Lost
+	placement.ExpiredSession
 	next ashlar.Incarnation
 }
 
 // awaitPeers lets the registration of a restarted chunkserver wait until each
 // of those that are in-sync beside it is heard of under this leader, or is
 // lost, or waits here as well.
-func (l *lead) awaitPeers(ctx context.Context, q *wire.Register, n *placement.Node) (end func(), err error) {
+func (l *leaderCore) awaitPeers(ctx context.Context, q *wire.Register, n *placement.Node) (end func(), err error) {
 	end = func() {}
 	if n == nil {
 		return end, nil
 	}
-	mine := restart{placement.Lost{Node: n.ID, Session: n.Session}, q.Process}
+	mine := restart{placement.ExpiredSession{Node: n.ID, Session: n.Session}, q.Process}
 	l.sessMu.Lock()
 	l.restarts[n.ID] = mine
 	l.sessMu.Unlock()
@@ -62,7 +62,7 @@ func (l *lead) awaitPeers(ctx context.Context, q *wire.Register, n *placement.No
 
 // restarted returns the node whose earlier incarnation a registration proves
 // dead, nil if it does not.
-func (l *lead) restarted(q *wire.Register) *placement.Node {
+func (l *leaderCore) restarted(q *wire.Register) *placement.Node {
 	v, err := l.Placement()
 	if err != nil {
 		return nil // Register says so
@@ -81,7 +81,7 @@ const identifyTimeout = time.Second
 
 // confirmSender checks that a registration that would replace n comes from a running process. A delayed
 // registration of an earlier process does not prove that n has stopped serving (I-6).
-func (l *lead) confirmSender(ctx context.Context, sender *rpc.Peer, n *placement.Node) error {
+func (l *leaderCore) confirmSender(ctx context.Context, sender *rpc.Peer, n *placement.Node) error {
 	if n == nil || sender.Local || sender.Incarnation == n.Process { // Predates orders the attempts of one process
 		return nil
 	}
@@ -96,7 +96,7 @@ func (l *lead) confirmSender(ctx context.Context, sender *rpc.Peer, n *placement
 }
 
 // anyUnheard is unheard for all that wait: they go together.
-func (l *lead) anyUnheard() bool {
+func (l *leaderCore) anyUnheard() bool {
 	l.sessMu.Lock()
 	ids := slices.Collect(maps.Keys(l.restarts))
 	l.sessMu.Unlock()
@@ -105,7 +105,7 @@ func (l *lead) anyUnheard() bool {
 
 // unheard tells whether any node that is in-sync beside one may be dead without
 // being known to be.
-func (l *lead) unheard(id ashlar.NodeID) bool {
+func (l *leaderCore) unheard(id ashlar.NodeID) bool {
 	v, err := l.Placement()
 	if err != nil {
 		return true
@@ -133,35 +133,35 @@ func (l *lead) unheard(id ashlar.NodeID) bool {
 	return false
 }
 
-// loseRestarted takes the incarnations before out of service of all nodes that
+// expireRestarted takes the incarnations before out of service of all nodes that
 // wait to be registered anew: together, so that groups they had to themselves
 // keep them in-sync. It is part of the registration's batch.
-func (l *lead) loseRestarted(tx meta.Tx, now int64) ([]restart, error) {
+func (l *leaderCore) expireRestarted(tx meta.Tx, now int64) ([]restart, error) {
 	l.sessMu.Lock()
 	over := slices.Collect(maps.Values(l.restarts))
 	l.sessMu.Unlock()
 	if len(over) < 2 {
 		return nil, nil // Register does it
 	}
-	lost := make([]placement.Lost, len(over))
+	lost := make([]placement.ExpiredSession, len(over))
 	for i, d := range over {
 		if err := session.Close(tx, d.Session); err != nil {
 			return nil, err
 		}
-		lost[i] = d.Lost
+		lost[i] = d.ExpiredSession
 	}
 	return over, placement.NodesDown(tx, now, lost)
 }
 
 // forgetRestarted is called once that is logged.
-func (l *lead) forgetRestarted(over []restart) {
-	lost := make([]placement.Lost, len(over))
+func (l *leaderCore) forgetRestarted(over []restart) {
+	lost := make([]placement.ExpiredSession, len(over))
 	l.sessMu.Lock()
 	for i, d := range over {
 		if s := l.servers[d.Node]; s != nil && s.session == d.Session {
-			l.loseSessionsOf(s.process, d.next)
+			l.expireSessionsOf(s.process, d.next)
 		}
-		lost[i] = d.Lost
+		lost[i] = d.ExpiredSession
 	}
 	l.sessMu.Unlock()
 	l.forgetServers(lost)

@@ -116,7 +116,7 @@ func TestTheMastersHearOfADisksNumberWhileItsNodeGoesOn(t *testing.T) {
 		last := wire.Life{N: 5, Nonce: 3}
 		s1.report(func(d *wire.DiskInfo) { d.Life = last })
 		eventually(t, "its number is known", func() bool {
-			v, err := c.leader().master.lead.Load().Placement()
+			v, err := c.leader().master.core.Load().Placement()
 			return err == nil && v.Disks[1].Life == last
 		})
 		s1.stop()
@@ -130,7 +130,7 @@ func TestTheMastersHearOfADisksNumberWhileItsNodeGoesOn(t *testing.T) {
 func TestTheLeaderReachesAChunkserverAsSoonAsItHasRegisteredAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
-		l, addr := s.leader().master.lead.Load(), s.servers[0].addr
+		l, addr := s.leader().master.core.Load(), s.servers[0].addr
 		call := func() error { return l.Call(s.ctx(), addr, &wire.Cut{}, &wire.Empty{}) }
 		s.servers[0].stop()
 		for range 20 {

@@ -41,7 +41,7 @@ type Role struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	now    atomic.Pointer[turn]
+	now    atomic.Pointer[masterRun]
 	// startMu orders Activate and Stop. active is false while the role is on standby.
 	startMu  sync.Mutex
 	active   atomic.Bool
@@ -54,20 +54,20 @@ type Role struct {
 	repairFailure string
 }
 
-// turn is one master of a Role, or the time between two.
-type turn struct {
+// masterRun is one master of a Role, or the time between two.
+type masterRun struct {
 	master   *Master // nil between two
 	handlers handlers
 	why      error         // there is none
-	over     chan struct{} // closed when the next turn has begun
-	// member and history are those of the master that has failed, if this turn follows a failure.
+	over     chan struct{} // closed when the next run has begun
+	// member and history are those of the master that has failed, if this run follows a failure.
 	member  ashlar.MemberID
 	history ashlar.History
 }
 
-// restartRequest asks keep to stop the master of a turn, change its files, and start a new one.
+// restartRequest asks keep to stop the master of a run, change its files, and start a new one.
 type restartRequest struct {
-	turn   *turn // nil for any
+	run    *masterRun // nil for any
 	change func() error
 	done   chan error
 }
@@ -95,17 +95,17 @@ func newRole(cfg Config) *Role {
 	return r
 }
 
-// run makes the role active, with its first turn.
-func (r *Role) run(first *turn) {
+// run makes the role active, with its first run.
+func (r *Role) run(first *masterRun) {
 	r.take(first)
 	r.active.Store(true)
 	r.wg.Go(r.keep)
 	r.wg.Go(r.watchPeers)
 }
 
-// begin begins a turn, with a master if the disk lets it.
-func begin(cfg Config) *turn {
-	t := &turn{handlers: handlers{}, over: make(chan struct{})}
+// begin begins a run, with a master if the disk lets it.
+func begin(cfg Config) *masterRun {
+	t := &masterRun{handlers: handlers{}, over: make(chan struct{})}
 	if t.why = tryDisk(cfg.FS, cfg.Dir); t.why == nil {
 		t.master, t.why = newMaster(cfg, t.handlers)
 	}
@@ -130,8 +130,8 @@ func tryDisk(fsys vfs.FS, dir string) error {
 	return errors.Join(err, f.Close(), fsys.Remove(name))
 }
 
-// take makes t the present turn.
-func (r *Role) take(t *turn) {
+// take makes t the present run.
+func (r *Role) take(t *masterRun) {
 	old := r.now.Swap(t)
 	if old != nil {
 		defer close(old.over)
@@ -196,7 +196,7 @@ func (r *Role) keep() {
 	}
 }
 
-// await waits for an event. It returns false if the role has ended, or a restart has begun another turn.
+// await waits for an event. It returns false if the role has ended, or a restart has begun another run.
 func (r *Role) await(event <-chan struct{}) bool {
 	for {
 		select {
@@ -206,11 +206,11 @@ func (r *Role) await(event <-chan struct{}) bool {
 			return false
 		case q := <-r.restarts:
 			t := r.now.Load()
-			if q.turn != nil && q.turn != t {
+			if q.run != nil && q.run != t {
 				q.done <- errRestarting
 				continue
 			}
-			r.take(&turn{why: errRestarting, over: make(chan struct{})})
+			r.take(&masterRun{why: errRestarting, over: make(chan struct{})})
 			var err error
 			if t.master != nil {
 				err = t.master.Kill()
@@ -233,8 +233,8 @@ func (r *Role) whileStopped(ctx context.Context, change func() error) error {
 	return r.restart(ctx, nil, change)
 }
 
-// restart is whileStopped for a decision that was made during turn t. It fails if that turn is over.
-func (r *Role) restart(ctx context.Context, t *turn, change func() error) error {
+// restart is whileStopped for a decision that was made during run t. It fails if that run is over.
+func (r *Role) restart(ctx context.Context, t *masterRun, change func() error) error {
 	q := restartRequest{t, change, make(chan error, 1)}
 	select {
 	case r.restarts <- q:
@@ -252,7 +252,7 @@ func (r *Role) repair(cause error) error {
 	switch {
 	case err == nil:
 		r.cfg.Logger.Warn("this master's metadata was unusable and was rebuilt from another master", "dir", r.cfg.Dir, "cause", cause)
-		r.cfg.recovery.noteRepair(cause, r.cfg.Clock.Now())
+		r.cfg.recovery.recordRepair(cause, r.cfg.Clock.Now())
 		r.repairFailure = ""
 	case r.ctx.Err() == nil && err.Error() != r.repairFailure:
 		r.repairFailure = err.Error()
@@ -271,13 +271,13 @@ func (r *Role) Scrub() error {
 	return t.master.scrub()
 }
 
-// closeFailed ends the turn of a master that has failed, and closes its files.
+// closeFailed ends the run of a master that has failed, and closes its files.
 func (r *Role) closeFailed(m *Master) {
 	why := m.err
 	if damage := r.cfg.recovery.damage(); damage != nil && errors.Is(why, ashlar.Corrupt) && !needsRepair(why) {
 		why = damage // applying an entry has read it
 	}
-	r.take(&turn{why: why, over: make(chan struct{}), member: ashlar.MemberID(m.id.Load()), history: m.storedHistory()})
+	r.take(&masterRun{why: why, over: make(chan struct{}), member: ashlar.MemberID(m.id.Load()), history: m.storedHistory()})
 	if err := m.Kill(); err != nil {
 		r.cfg.Logger.Warn("cannot close the master's files after a failure of its disk", "err", err)
 	}
@@ -341,7 +341,7 @@ func (r *Role) handle() {
 	r.cfg.Server.Handle((&wire.GetForceState{}).Kind(), r.whenActive(r.getForceState))
 	r.cfg.Server.HandleDeathNotices(func(notice *wire.DeathNotice) {
 		if m := r.now.Load().master; m != nil {
-			m.witnesses.verify(notice)
+			m.liveness.verify(notice)
 		}
 	})
 	known := handlers{}
@@ -358,7 +358,7 @@ func (r *Role) handle() {
 			return t.handlers[k].usual(ctx, q)
 		}))
 		if rights.Open(k) {
-			r.cfg.Server.Allow(k, nil) // lead.permit looks at the rest
+			r.cfg.Server.Allow(k, nil) // leaderCore.permit looks at the rest
 		}
 		if h.quick == nil {
 			continue
@@ -373,7 +373,7 @@ func (r *Role) handle() {
 }
 
 // serveStopped serves a request while there is no master.
-func (r *Role) serveStopped(ctx context.Context, q *rpc.Request, t *turn) (wire.Message, error) {
+func (r *Role) serveStopped(ctx context.Context, q *rpc.Request, t *masterRun) (wire.Message, error) {
 	switch q.Msg.(type) {
 	case *wire.GetMasterState:
 		out := &wire.MasterState{Damaged: needsRepair(t.why)}
@@ -392,7 +392,7 @@ func (r *Role) serveStopped(ctx context.Context, q *rpc.Request, t *turn) (wire.
 // absent is the answer while there is no master: another may lead. Who looks for the
 // leader is told why there is none here, but not before it has waited as long as it
 // wanted to.
-func (r *Role) absent(ctx context.Context, q *rpc.Request, t *turn) error {
+func (r *Role) absent(ctx context.Context, q *rpc.Request, t *masterRun) error {
 	find, ok := q.Msg.(*wire.FindLeader)
 	if !ok {
 		return &rpc.NotLeaderError{}

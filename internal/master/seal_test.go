@@ -44,7 +44,7 @@ func TestASealSyncsEveryReplicaOrSaysWhyItCannot(t *testing.T) {
 		c.startAll()
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
 		eventually(t, "all is redundant", func() bool { s := c.status(); return s.Redundant && len(s.Groups) == 16 })
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		v, err := l.Placement()
 		if err != nil {
 			t.Fatal(err)

@@ -16,8 +16,8 @@ import (
 // outgrownMax is how many files can wait for a limit. A further file asks again when it next grows.
 const outgrownMax = 64
 
-// noteOutgrown queues a file whose layout needs a limit.
-func (l *lead) noteOutgrown(ino ashlar.Inode) {
+// queueOutgrown queues a file whose layout needs a limit.
+func (l *leaderCore) queueOutgrown(ino ashlar.Inode) {
 	select {
 	case l.outgrown <- ino:
 		l.grown.Notify()
@@ -26,7 +26,7 @@ func (l *lead) noteOutgrown(ino ashlar.Inode) {
 }
 
 // limitNextLayout limits the layout of a queued file, so that its further data goes to other placement groups.
-func (l *lead) limitNextLayout(context.Context) (more bool, err error) {
+func (l *leaderCore) limitNextLayout(context.Context) (more bool, err error) {
 	select {
 	case ino := <-l.outgrown:
 		return true, l.limitLayout(ino)
@@ -35,16 +35,16 @@ func (l *lead) limitNextLayout(context.Context) (more bool, err error) {
 	}
 }
 
-// limitLayout recalls all leases on a file, so that its size includes every write, and begins a cut at
-// that size. No client gets a lease until the cut is done.
-func (l *lead) limitLayout(ino ashlar.Inode) error {
+// limitLayout recalls all leases on a file, so that its size includes every write, and begins a layer change at
+// that size. No client gets a lease until the layer change is done.
+func (l *leaderCore) limitLayout(ino ashlar.Inode) error {
 	var need *meta.NeedLayerChange
 	// The store may not have the commit yet that has queued the file.
 	err := l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (_ string, err error) {
 		need, err = namespace.NeedLayoutLimit(tx, ino)
 		return "", err
 	})
-	if err != nil || need == nil || !l.canCut(need) {
+	if err != nil || need == nil || !l.canChangeLayer(need) {
 		return err
 	}
 	inos := []ashlar.Inode{ino}
@@ -61,14 +61,14 @@ func (l *lead) limitLayout(ino ashlar.Inode) error {
 		return fmt.Sprintf("cut of layer %d begins, to limit its layout", need.Layer), namespace.BeginLayerChange(tx, need)
 	})
 	if err == nil {
-		l.wakeups.Cuts.Notify()
+		l.wakeups.LayerChanges.Notify()
 	}
 	return err
 }
 
-// canCut reports whether all groups of a cut have a primary. Otherwise the cut would block the whole
+// canChangeLayer reports whether all groups of a layer change have a primary. Otherwise the layer change would block the whole
 // file until they have.
-func (l *lead) canCut(need *meta.NeedLayerChange) bool {
+func (l *leaderCore) canChangeLayer(need *meta.NeedLayerChange) bool {
 	return !slices.ContainsFunc(need.Cuts, func(c wire.Cut) bool {
 		_, addr, gone := leader.Primary(l, c.Group)
 		return addr == "" && !gone

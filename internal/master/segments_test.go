@@ -60,7 +60,7 @@ func TestAFileOfAnOlderReleaseGetsALimitAfterItsWriterHasCommitted(t *testing.T)
 		e := c.makeFile(conn, dir, "f")
 		ino := e.Attr.Inode
 		c.do(conn, &wire.Grow{Inode: ino, Layer: e.Object.Layer, Chunk: 1}, e)
-		err := c.leader().master.lead.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
+		err := c.leader().master.core.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 			var i namespace.Inode
 			_, err := key.Load(tx, key.Inode(ino), &i)
 			i.Object.Layout.Limit = 0
@@ -152,7 +152,7 @@ func TestUploadsGetSegmentsForTheDataThatTheyAnnounce(t *testing.T) {
 	})
 }
 
-// The cut would block all I/O to the image until the group is back.
+// The layer change would block all I/O to the image until the group is back.
 func TestEnlargingAnImageBeginsNoCutWhileAGroupIsUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
@@ -168,7 +168,7 @@ func TestEnlargingAnImageBeginsNoCutWhileAGroupIsUnavailable(t *testing.T) {
 		c.do(conn, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: severalSegments}, e)
 		c.do(conn, &wire.Grow{Inode: ino, Layer: e.Object.Layer, Chunk: 1}, e)
 		s.stop()
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		eventually(t, "the groups have no primary", func() bool {
 			_, addr, _ := leader.Primary(l, e.Object.Layout.Segments[0].Groups[0])
 			return addr == ""

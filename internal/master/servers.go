@@ -25,7 +25,7 @@ type server struct {
 	node        ashlar.NodeID
 	session     ashlar.SessionID
 	incarnation ashlar.Incarnation
-	process     ashlar.Incarnation // that serves it, 0 if it is not witnessed
+	process     ashlar.Incarnation // that serves it, 0 if it has no liveness connection
 	renewed     clock.Time
 	disks       map[wire.UUID]wire.DiskInfo
 	space       map[wire.UUID]wire.DiskSpace
@@ -33,14 +33,14 @@ type server struct {
 	restoring   []wire.UUID                          // disks with missing chunk files
 	progress    map[status.Replica]wire.SyncProgress // replaced, never changed
 	silent      []wire.Silence
-	room        placement.Usage // where its data directory is
+	dataDir     placement.Usage // where its data directory is
 	kept        uint64          // of each disk's reserve, for what clients have closed and not written
 	synced      uint64
 	speed       status.Speed           // of synced
 	end         time.Duration          // after the last byte of its catch-ups
 	sizes       map[ashlar.PGID]uint64 // replaced, never changed
 	ahead       time.Duration          // its time of day of the leader's
-	losing      bool                   // its lease is over, or about to be declared so
+	expiring    bool                   // its lease is over, or about to be declared so
 	// conn is what its last renewal came on, nil before the first under this
 	// leader. It tells people, never the lease, that the process may be gone.
 	conn *rpc.ServerConn
@@ -66,7 +66,7 @@ type figures struct {
 }
 
 // loadServers makes the table of a new leader.
-func (l *lead) loadServers(tx meta.Tx, now clock.Time) error {
+func (l *leaderCore) loadServers(tx meta.Tx, now clock.Time) error {
 	v, err := placement.Load(tx)
 	if err != nil {
 		return err
@@ -82,16 +82,16 @@ func (l *lead) loadServers(tx meta.Tx, now clock.Time) error {
 }
 
 // bySession finds a live chunkserver. sessMu must be held.
-func (l *lead) bySession(id ashlar.SessionID) (*server, error) {
+func (l *leaderCore) bySession(id ashlar.SessionID) (*server, error) {
 	for _, s := range l.servers {
-		if s.session == id && !s.losing {
+		if s.session == id && !s.expiring {
 			return s, nil
 		}
 	}
 	return nil, noSession(id)
 }
 
-func (l *lead) Chunkserver(id ashlar.SessionID) (ashlar.NodeID, error) {
+func (l *leaderCore) Chunkserver(id ashlar.SessionID) (ashlar.NodeID, error) {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.bySession(id)
@@ -101,7 +101,7 @@ func (l *lead) Chunkserver(id ashlar.SessionID) (ashlar.NodeID, error) {
 	return s.node, nil
 }
 
-func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) register(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.Register)
 	l.m.cfg.RPC.ResetBackoff(q.Addr) // otherwise a node that has just restarted would still seem to be down
 	previous := l.restarted(q)
@@ -124,7 +124,7 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 			return s.ID, nil
 		}
 		var err error
-		if over, err = l.loseRestarted(tx, env.Now); err == nil {
+		if over, err = l.expireRestarted(tx, env.Now); err == nil {
 			got, err = placement.Register(tx, env.Now, open, q)
 		}
 		if err == nil && got.Replaced != 0 && (previous == nil || got.Replaced != previous.Session) { // I-6
@@ -148,7 +148,7 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 		}
 		return &wire.Empty{}, fmt.Sprintf("node %s registered as %d", q.Name, got.Node), nil
 	})
-	req.settled = func(wire.Message) { l.addServer(got, q, r.Conn) }
+	req.batched = func(wire.Message) { l.addServer(got, q, r.Conn) }
 	if _, err := l.do(ctx, req); err != nil {
 		return nil, err
 	}
@@ -186,14 +186,14 @@ func fencedAtStart(tx meta.Tx, got *placement.Registered) error {
 	return placement.Fenced(tx, got.Node, got.Session, fences[len(fences)-1].Revision)
 }
 
-func (l *lead) addServer(got *placement.Registered, q *wire.Register, conn *rpc.ServerConn) {
+func (l *leaderCore) addServer(got *placement.Registered, q *wire.Register, conn *rpc.ServerConn) {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	if s := l.servers[got.Node]; s != nil {
 		if s.session == got.Session {
 			return
 		}
-		l.loseSessionsOf(s.process, q.Process)
+		l.expireSessionsOf(s.process, q.Process)
 	}
 	s := &server{
 		node: got.Node, session: got.Session, incarnation: q.Incarnation, process: q.Process,
@@ -203,15 +203,15 @@ func (l *lead) addServer(got *placement.Registered, q *wire.Register, conn *rpc.
 	l.servers[got.Node] = s
 }
 
-// loseSessionsOf has the sessions of a process be lost that is over, because its
+// expireSessionsOf expires the sessions of a process that has ended, because its
 // successor has its directory. sessMu must be held.
-func (l *lead) loseSessionsOf(process, successor ashlar.Incarnation) {
+func (l *leaderCore) expireSessionsOf(process, successor ashlar.Incarnation) {
 	if process == 0 || process == successor {
 		return
 	}
 	for _, s := range l.sessions {
 		if s.process == process {
-			s.losing = true
+			s.expiring = true
 		}
 	}
 	l.wakeups.Failure.Notify()
@@ -228,7 +228,7 @@ func (s *server) report(disks []wire.DiskInfo, progress []wire.SyncProgress) {
 	}
 }
 
-func (l *lead) serverRenew(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) serverRenew(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ServerRenew)
 	failed, lived, err := l.renewServer(q, r.Conn)
 	if err != nil {
@@ -249,7 +249,7 @@ func (l *lead) serverRenew(ctx context.Context, r *rpc.Request) (wire.Message, e
 
 // renewServer renews a chunkserver's lease, and returns the disks that it says
 // have failed, and those that have another number than before.
-func (l *lead) renewServer(q *wire.ServerRenew, conn *rpc.ServerConn) (failed, lived []wire.DiskInfo, err error) {
+func (l *leaderCore) renewServer(q *wire.ServerRenew, conn *rpc.ServerConn) (failed, lived []wire.DiskInfo, err error) {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.bySession(q.Session)
@@ -268,8 +268,8 @@ func (l *lead) renewServer(q *wire.ServerRenew, conn *rpc.ServerConn) (failed, l
 	s.speed.Add(s.renewed, q.Synced)
 	s.end = time.Duration(q.EndMs) * time.Millisecond
 	s.ahead, s.silent = time.Duration(q.Wall-l.m.clusterTime()), q.Silent
-	s.room = placement.Usage{Total: q.Total, Free: q.Free}
-	s.noteSizes(q.Sizes)
+	s.dataDir = placement.Usage{Total: q.Total, Free: q.Free}
+	s.recordSizes(q.Sizes)
 	for id, d := range s.disks {
 		if d.Error != "" && old[id].Error != d.Error {
 			failed = append(failed, d)
@@ -281,7 +281,7 @@ func (l *lead) renewServer(q *wire.ServerRenew, conn *rpc.ServerConn) (failed, l
 	return failed, lived, nil
 }
 
-func (l *lead) disksFailed(id ashlar.SessionID, disks []wire.DiskInfo) {
+func (l *leaderCore) disksFailed(id ashlar.SessionID, disks []wire.DiskInfo) {
 	node, err := l.Chunkserver(id)
 	if err != nil {
 		return
@@ -299,7 +299,7 @@ func (l *lead) disksFailed(id ashlar.SessionID, disks []wire.DiskInfo) {
 	}
 }
 
-func (l *lead) diskFailed(ctx context.Context, node ashlar.NodeID, disk ashlar.DiskID, reason string) error {
+func (l *leaderCore) diskFailed(ctx context.Context, node ashlar.NodeID, disk ashlar.DiskID, reason string) error {
 	l.m.log.Warn("a chunkserver reported a failed disk", "disk", uint32(disk), "reason", reason)
 	err := l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
 		_, err := placement.DiskFailed(tx, env.Now, node, disk, reason)
@@ -309,7 +309,7 @@ func (l *lead) diskFailed(ctx context.Context, node ashlar.NodeID, disk ashlar.D
 	return err
 }
 
-func (l *lead) watch(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) watch(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.Watch)
 	node, err := l.Chunkserver(q.Session)
 	if err != nil {
@@ -342,7 +342,7 @@ func (l *lead) watch(ctx context.Context, r *rpc.Request) (wire.Message, error) 
 
 // watchReply is what a chunkserver has to know now. The revision is read
 // first, so that what is told is at least as new.
-func (l *lead) watchReply(node ashlar.NodeID) (*wire.WatchReply, error) {
+func (l *leaderCore) watchReply(node ashlar.NodeID) (*wire.WatchReply, error) {
 	rev, _ := l.m.revision()
 	v, err := l.Placement()
 	if err != nil {
@@ -355,7 +355,7 @@ func (l *lead) watchReply(node ashlar.NodeID) (*wire.WatchReply, error) {
 	return &wire.WatchReply{Revision: rev, Groups: v.OnNode(node), Fences: fences, Rules: v.Rules()}, nil
 }
 
-func (l *lead) fenced(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) fenced(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.Fenced)
 	node, err := l.Chunkserver(q.Session)
 	if err != nil {
@@ -368,19 +368,19 @@ func (l *lead) fenced(ctx context.Context, r *rpc.Request) (wire.Message, error)
 	return &wire.Empty{}, err
 }
 
-func (l *lead) reportMember(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) reportMember(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ReportMember)
 	node, err := l.Chunkserver(q.Session)
 	if err != nil {
 		return nil, err
 	}
 	return &wire.Empty{}, l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
-		_, err := placement.MemberFailed(tx, env.Now, node, q.Group, q.Epoch, q.Disk)
+		_, err := placement.ReplicaFailed(tx, env.Now, node, q.Group, q.Epoch, q.Disk)
 		return fmt.Sprintf("pg %d: disk %d failed: %s", q.Group, q.Disk, q.Reason), err
 	})
 }
 
-func (l *lead) reportSynced(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) reportSynced(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ReportSynced)
 	node, err := l.Chunkserver(q.Session)
 	if err != nil {
@@ -394,7 +394,7 @@ func (l *lead) reportSynced(ctx context.Context, r *rpc.Request) (wire.Message, 
 	return &wire.Empty{}, err
 }
 
-func (l *lead) reportDisk(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) reportDisk(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ReportDisk)
 	node, err := l.Chunkserver(q.Session)
 	if err != nil {
@@ -403,19 +403,19 @@ func (l *lead) reportDisk(ctx context.Context, r *rpc.Request) (wire.Message, er
 	return &wire.Empty{}, l.diskFailed(ctx, node, q.Disk, q.Reason)
 }
 
-// loseServers takes chunkservers out of service that have not renewed for the
+// expireServers takes chunkservers out of service that have not renewed for the
 // dead threshold, which is above the lease, or whose process is proven dead:
 // their leases are surely over (I-6). All that are due go together.
-func (l *lead) loseServers() {
+func (l *leaderCore) expireServers() {
 	now := l.m.clk.Now()
-	var lost []placement.Lost
+	var lost []placement.ExpiredSession
 	causes := map[ashlar.SessionID]string{}
 	l.sessMu.Lock()
 	for id, s := range l.servers {
 		silent := now.Sub(later(s.renewed, l.steady)) > l.m.cfg.Dead
-		if s.losing = s.losing || silent || l.m.witnesses.isDead(s.process); s.losing {
-			lost = append(lost, placement.Lost{Node: id, Session: s.session})
-			causes[s.session] = l.whyLost(s.process, s.renewed)
+		if s.expiring = s.expiring || silent || l.m.liveness.isDead(s.process); s.expiring {
+			lost = append(lost, placement.ExpiredSession{Node: id, Session: s.session})
+			causes[s.session] = l.whyExpired(s.process, s.renewed)
 		}
 	}
 	l.sessMu.Unlock()
@@ -424,7 +424,7 @@ func (l *lead) loseServers() {
 	}
 	l.m.log.Warn("marking chunkservers as down because they are unresponsive or have exited", "nodes", fmt.Sprint(lost))
 	err := l.Change(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
-		if err := l.addLosses(tx, event.Cluster, wire.EventNode, "is down", causes); err != nil {
+		if err := l.addExpiryEvents(tx, event.Cluster, wire.EventNode, "is down", causes); err != nil {
 			return "", err
 		}
 		for _, d := range lost {
@@ -444,7 +444,7 @@ func (l *lead) loseServers() {
 
 // forgetServers drops chunkservers that are out of service, and keeps what
 // they last said of their disks for people.
-func (l *lead) forgetServers(lost []placement.Lost) {
+func (l *leaderCore) forgetServers(lost []placement.ExpiredSession) {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	for _, d := range lost {

@@ -37,14 +37,14 @@ type clientSession struct {
 	ticket      clock.Time   // when the last was given, 0 for never
 	ticketKey   []byte       // the grant key that has signed that one
 	expires     int64        // when that one does, in operation time
-	mayReturn   bool         // its client keeps files open across a lost session, and has not closed it
-	losing      bool         // it is lost, or about to be: nothing of it is taken
+	mayReturn   bool         // its client keeps files open across an expired session, and has not closed it
+	expiring    bool         // it has expired or is about to, so its requests are refused
 	fence       uint64       // revision, once the loss is logged
 }
 
 // loadSessions makes the table of a new leader: every live session counts as
 // renewed now, when leadership was confirmed (I-6).
-func (l *lead) loadSessions(tx meta.Tx) error {
+func (l *leaderCore) loadSessions(tx meta.Tx) error {
 	now := l.m.clk.Now()
 	l.steady, l.ticked = now, now
 	all, err := session.List(tx)
@@ -63,8 +63,8 @@ func (l *lead) loadSessions(tx meta.Tx) error {
 		if cs.key, err = session.KeyOf(tx, s.ID); err != nil {
 			return err
 		}
-		cs.losing, cs.fence = s.State == session.Lost, s.Fence
-		l.opens.await(s.ID) // until its hello, or until it is lost and fenced
+		cs.expiring, cs.fence = s.State == session.Expired, s.Fence
+		l.opens.await(s.ID) // until its hello, or until it has expired and is fenced
 		if s.Leases {
 			l.leases.Await(s.ID)
 		}
@@ -77,10 +77,10 @@ func noSession(id ashlar.SessionID) error {
 	return ashlar.E("session", ashlar.NoSession, "", nil)
 }
 
-// live returns a session that is not lost. sessMu must be held.
-func (l *lead) live(id ashlar.SessionID) (*clientSession, error) {
+// live returns a session that has not expired. sessMu must be held.
+func (l *leaderCore) live(id ashlar.SessionID) (*clientSession, error) {
 	s := l.sessions[id]
-	if s == nil || s.losing {
+	if s == nil || s.expiring {
 		return nil, noSession(id)
 	}
 	return s, nil
@@ -88,11 +88,11 @@ func (l *lead) live(id ashlar.SessionID) (*clientSession, error) {
 
 // hear raises the lowest sequence that an operation carries to what its session
 // has said since it was sent, so that one that was given up and overtaken is
-// refused (I-3), and refuses one whose session was lost meanwhile. It is called
+// refused (I-3), and refuses one whose session has expired meanwhile. It is called
 // when the operation is evaluated: what was evaluated before has spoken. The
-// floor in the state follows in steps; what this leader heard is lost with it,
+// low-water mark in the state follows in steps; what this leader heard is lost with it,
 // and the next one hears it in the hello that it waits for.
-func (l *lead) hear(o *wire.Operation) error {
+func (l *leaderCore) hear(o *wire.Operation) error {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.live(o.Session)
@@ -100,7 +100,7 @@ func (l *lead) hear(o *wire.Operation) error {
 		return err
 	}
 	if o.Seq != 0 && o.Generation < s.generation {
-		// I-7. NoSession would claim that the change had no effect, but it may have begun a cut.
+		// I-7. NoSession would claim that the change had no effect, but it may have begun a layer change.
 		return ashlar.E("operation", ashlar.NotReady, "", errors.New("the client's session has reconnected since it sent the request"))
 	}
 	s.lowest = max(s.lowest, o.Lowest)
@@ -114,7 +114,7 @@ var errUndecided error = ashlar.E("operation", ashlar.NotReady, "", errors.New("
 // awaitOlderChanges waits until each change of a session's older generations is applied or will be refused.
 // A read then shows the final outcome of an abandoned change (I-7). The hello itself must not wait,
 // because a slow commit would let the session expire.
-func (l *lead) awaitOlderChanges(ctx context.Context, id ashlar.SessionID) error {
+func (l *leaderCore) awaitOlderChanges(ctx context.Context, id ashlar.SessionID) error {
 	l.sessMu.Lock()
 	s, err := l.live(id)
 	if err != nil {
@@ -136,20 +136,20 @@ func (l *lead) awaitOlderChanges(ctx context.Context, id ashlar.SessionID) error
 
 // superseded reports whether the client may have abandoned a change and sent later ones (I-7).
 // A client that still waits for the change sends it again.
-func (l *lead) superseded(o *wire.Operation) bool {
+func (l *leaderCore) superseded(o *wire.Operation) bool {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.live(o.Session)
 	return o.Seq != 0 && (err != nil || !s.hello || o.Generation < s.generation || o.Seq < s.lowest)
 }
 
-func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q, key := r.Msg.(*wire.SessionOpen), sessionKey(&r.Peer.Holder)
 	var made *session.Session
 	req := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		s, existed, err := session.Make(tx, env.Now, &session.Request{Name: q.Name, Incarnation: q.Incarnation, Nonce: q.Nonce, Leases: q.Leases, Process: q.Process, Key: key})
 		if err == nil {
-			err = roomForSession(tx, &r.Peer.Holder)
+			err = checkSessionLimit(tx, &r.Peer.Holder)
 		}
 		if err != nil {
 			tx.Rollback()
@@ -162,7 +162,7 @@ func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, e
 		return &wire.Empty{}, "session opened: " + q.Name, nil
 	})
 	// The evaluator adds it, so that its loss can not be decided before.
-	req.settled = func(wire.Message) {
+	req.batched = func(wire.Message) {
 		l.sessMu.Lock()
 		defer l.sessMu.Unlock()
 		// Another of this number was never made: its batch lost its place.
@@ -196,7 +196,7 @@ func ms(d time.Duration) uint32 { return uint32(d / time.Millisecond) }
 
 // mayRenew refuses to renew anybody's lease while the leader's own does not
 // hold (I-6).
-func (l *lead) mayRenew() error {
+func (l *leaderCore) mayRenew() error {
 	if !l.m.node.Load().LeaseValid() {
 		return ashlar.E("renew", ashlar.NotReady, "", errors.New("the leader has not confirmed its leadership with a majority of the masters"))
 	}
@@ -204,7 +204,7 @@ func (l *lead) mayRenew() error {
 }
 
 // freshTicket signs a ticket for a session. sessMu must be held.
-func (l *lead) freshTicket(s *clientSession) []byte {
+func (l *leaderCore) freshTicket(s *clientSession) []byte {
 	secret := l.m.cfg.Secret
 	if s.key != 0 {
 		s.ticketKey = l.m.cfg.Ring.Trust().GrantKey
@@ -222,7 +222,7 @@ func (l *lead) freshTicket(s *clientSession) []byte {
 }
 
 // renew renews a session's lease and makes the answer. sessMu must be held.
-func (l *lead) renew(s *clientSession) *wire.SessionRenewReply {
+func (l *leaderCore) renew(s *clientSession) *wire.SessionRenewReply {
 	if s.key != 0 && !s.hello { // clients of all volumes wait for that: a key does not put it off
 		return &wire.SessionRenewReply{Term: l.term, NeedHello: true}
 	}
@@ -236,7 +236,7 @@ func (l *lead) renew(s *clientSession) *wire.SessionRenewReply {
 	return reply
 }
 
-func (l *lead) sessionRenew(_ context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) sessionRenew(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.SessionRenew)
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
@@ -253,7 +253,7 @@ func (l *lead) sessionRenew(_ context.Context, r *rpc.Request) (wire.Message, er
 	return l.renew(s), nil
 }
 
-func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.SessionHello)
 	if err := l.lowerWriteOnce(q.Leases); err != nil {
 		return nil, err
@@ -283,15 +283,15 @@ func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, er
 	return l.renew(s), nil
 }
 
-func (l *lead) sessionClose(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) sessionClose(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.SessionClose)
 	if q.Unsure {
 		l.sessMu.Lock()
 		if s := l.sessions[q.Session]; s != nil {
-			s.losing, s.mayReturn = true, false
+			s.expiring, s.mayReturn = true, false
 		}
 		l.sessMu.Unlock()
-		l.wakeups.Failure.Notify() // so that it is lost at once
+		l.wakeups.Failure.Notify() // so that it expires at once
 		return &wire.Empty{}, nil
 	}
 	err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
@@ -305,7 +305,7 @@ func (l *lead) sessionClose(ctx context.Context, r *rpc.Request) (wire.Message, 
 	return &wire.Empty{}, nil
 }
 
-func (l *lead) forgetSession(id ashlar.SessionID) {
+func (l *leaderCore) forgetSession(id ashlar.SessionID) {
 	l.sessMu.Lock()
 	delete(l.sessions, id)
 	l.ended[id] = true
@@ -320,7 +320,7 @@ func (l *lead) forgetSession(id ashlar.SessionID) {
 // longPast returns the operation time of a moment that lies back for the dead
 // threshold, which is above the lease; false if this leader has seen none. Only
 // sweepSessions calls it.
-func (l *lead) longPast() (at int64, ok bool) {
+func (l *leaderCore) longPast() (at int64, ok bool) {
 	type moment = struct {
 		clock clock.Time
 		op    int64
@@ -338,22 +338,22 @@ func (l *lead) longPast() (at int64, ok bool) {
 	return 0, false
 }
 
-// loseSilent declares sessions lost that have not renewed for the dead
+// expireSessions declares sessions expired that have not renewed for the dead
 // threshold, whose process is proven dead or whose key was revoked, and logs it
 // with their fences (I-7).
-func (l *lead) loseSilent() {
+func (l *leaderCore) expireSessions() {
 	now := l.m.clk.Now()
 	var lost []ashlar.SessionID
 	causes := map[ashlar.SessionID]string{}
 	l.sessMu.Lock()
 	most := l.fencesMax
 	for id, s := range l.sessions {
-		if !s.losing && (now.Sub(later(s.renewed, l.steady)) > l.m.cfg.Dead || l.m.witnesses.isDead(s.process) || l.revoked(s)) {
-			s.losing = true
+		if !s.expiring && (now.Sub(later(s.renewed, l.steady)) > l.m.cfg.Dead || l.m.liveness.isDead(s.process) || l.revoked(s)) {
+			s.expiring = true
 			l.m.log.Warn("ending the session of a client that is unresponsive, has exited or was revoked", "session", uint64(id), "name", s.name)
 		}
-		if s.losing && s.fence == 0 {
-			lost, causes[id] = append(lost, id), l.whyLost(s.process, s.renewed)
+		if s.expiring && s.fence == 0 {
+			lost, causes[id] = append(lost, id), l.whyExpired(s.process, s.renewed)
 			if l.revoked(s) {
 				causes[id] = l.whyRevoked(s)
 			}
@@ -374,18 +374,18 @@ func (l *lead) loseSilent() {
 		if err != nil {
 			return "", err
 		}
-		if room := max(most-len(fences), 0); room < len(lost) {
-			l.m.log.Warn("too many expired sessions are being fenced at once; further expired sessions keep their locks until the fence list has space", "fences", len(fences), "waiting", len(lost)-room)
-			for _, id := range lost[room:] {
+		if free := max(most-len(fences), 0); free < len(lost) {
+			l.m.log.Warn("too many expired sessions are being fenced at once; further expired sessions keep their locks until the fence list has space", "fences", len(fences), "waiting", len(lost)-free)
+			for _, id := range lost[free:] {
 				delete(causes, id)
 			}
-			lost = lost[:room]
+			lost = lost[:free]
 		}
-		if err := l.addLosses(tx, event.Programs, wire.EventClient, "has lost its session and locks", causes); err != nil {
+		if err := l.addExpiryEvents(tx, event.Programs, wire.EventClient, "has lost its session and locks", causes); err != nil {
 			return "", err
 		}
 		for i, id := range lost {
-			rev, err := session.Lose(tx, id, env.Now+int64(TicketTime))
+			rev, err := session.Expire(tx, id, env.Now+int64(TicketTime))
 			if err != nil {
 				return "", err
 			}
@@ -393,7 +393,7 @@ func (l *lead) loseSilent() {
 		}
 		return "sessions lost", nil
 	})
-	l.inEvaluator(func() {}) // grants what the lost ones no longer wait for
+	l.inEvaluator(func() {}) // grants what the expired ones no longer wait for
 	if err != nil {
 		l.m.log.Warn("cannot end expired client sessions", "err", err)
 		return
@@ -418,9 +418,9 @@ func later(a, b clock.Time) clock.Time {
 	return a
 }
 
-// finishFences releases what lost sessions held, once every chunkserver has
+// finishFences releases what expired sessions held, once every chunkserver has
 // acknowledged the fence or was outlived (I-7).
-func (l *lead) finishFences() error {
+func (l *leaderCore) finishFences() error {
 	fences := map[ashlar.SessionID]uint64{}
 	l.sessMu.Lock()
 	for id, s := range l.sessions {
@@ -471,7 +471,7 @@ func (l *lead) finishFences() error {
 // of it only after the next. So a fence is dropped when the expiry of its
 // session's last ticket has been over for the dead threshold: whoever has a
 // lease then has renewed since, and refuses the ticket (I-7).
-func (l *lead) sweepSessions(ctx context.Context) (bool, error) {
+func (l *leaderCore) sweepSessions(ctx context.Context) (bool, error) {
 	until, ok := l.longPast()
 	l.sessMu.Lock()
 	ok = ok && len(l.ended) == 0 // what they hold goes first

@@ -118,7 +118,7 @@ func TestOpenFilesOutliveALeaderChange(t *testing.T) {
 		c.kill(c.leader().name)
 		leader := c.leader()
 		eventually(t, "every hello is in", func() bool {
-			l := leader.master.lead.Load()
+			l := leader.master.core.Load()
 			return l != nil && l.opens.complete()
 		})
 		c.do(holder, &wire.GetAttr{Inode: e.Attr.Inode}, &wire.Entry{})
@@ -362,7 +362,7 @@ func TestLostSessionsWaitForRoomInTheListOfFences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		l.sessMu.Lock()
 		l.fencesMax = 1
 		l.sessMu.Unlock()
@@ -378,7 +378,7 @@ func TestLostSessionsWaitForRoomInTheListOfFences(t *testing.T) {
 			defer l.sessMu.Unlock()
 			logged := 0
 			for _, id := range ids {
-				if s := l.sessions[id]; s != nil && !s.losing {
+				if s := l.sessions[id]; s != nil && !s.expiring {
 					return false
 				} else if s == nil || s.fence != 0 {
 					logged++
@@ -416,7 +416,7 @@ func TestAFileWithoutANameIsThereWhenItsMakerHearsOfIt(t *testing.T) {
 		c.startAll()
 		conn := c.dial("client")
 		dir := c.makeVolume(conn)
-		ask := func(l *lead) *wire.Entry {
+		ask := func(l *leaderCore) *wire.Entry {
 			reply, err := l.evaluated(c.ctx(), &wire.Operation{
 				Session: conn.Session(), Generation: 1 << 40, Seq: 20, Cred: root,
 				Body: &wire.Make{Parent: dir, Type: ashlar.TypeFile, Mode: 0o600, Open: true, Unnamed: true},
@@ -426,11 +426,11 @@ func TestAFileWithoutANameIsThereWhenItsMakerHearsOfIt(t *testing.T) {
 			}
 			return reply.(*wire.Entry)
 		}
-		ask(c.leader().master.lead.Load())
+		ask(c.leader().master.core.Load())
 		c.kill("m1")
 		c.start(c.peers[0])
 		c.do(conn, &wire.GetAttr{Inode: dir}, &wire.Entry{}) // which comes after its hello
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		c.reapOrphans()
 		e := ask(l)
 		c.do(conn, &wire.GetAttr{Inode: e.Attr.Inode}, e)
@@ -458,7 +458,7 @@ func TestASessionIsFencedWhileOrphansAreRemoved(t *testing.T) {
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
 		conn := c.dial("client")
-		dir, l := c.makeVolume(conn), c.leader().master.lead.Load()
+		dir, l := c.makeVolume(conn), c.leader().master.core.Load()
 		lost := c.abandoned("lost", func(*masterconn.Conn) {})
 		e := new(wire.Entry)
 		c.do(conn, &wire.Make{Parent: dir, Type: ashlar.TypeFile, Mode: 0o600, Open: true, Unnamed: true}, e)
@@ -468,7 +468,7 @@ func TestASessionIsFencedWhileOrphansAreRemoved(t *testing.T) {
 		l.wakeups.Closed.Notify()
 		eventually(t, "the removal of orphans is stalled", opens.stalled.Load)
 		l.sessMu.Lock()
-		l.sessions[lost].losing = true
+		l.sessions[lost].expiring = true
 		l.sessMu.Unlock()
 		l.wakeups.Failure.Notify()
 		eventually(t, "it is fenced", func() bool {
@@ -484,7 +484,7 @@ func TestASessionThatWasNeverMadeIsNotTakenForTheNext(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		next := c.dial("client").Session() + 1
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		l.sessMu.Lock()
 		l.sessions[next] = &clientSession{id: next, name: "never made", incarnation: 9, renewed: l.m.clk.Now(), hello: true}
 		l.sessMu.Unlock()
@@ -502,10 +502,10 @@ func TestASessionOutlastsItsLeaseOnASlowClock(t *testing.T) {
 		var lease time.Duration
 		id := c.abandoned("slow", func(conn *masterconn.Conn) { lease = conn.LeaseLeft() })
 		advance(lease*10/9 - time.Millisecond)
-		l := c.leader().master.lead.Load()
+		l := c.leader().master.core.Load()
 		l.sessMu.Lock()
 		defer l.sessMu.Unlock()
-		if s := l.sessions[id]; s == nil || s.losing {
+		if s := l.sessions[id]; s == nil || s.expiring {
 			t.Errorf("the session expired before its lease of %v ended on a slow clock", lease)
 		}
 	})

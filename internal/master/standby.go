@@ -19,7 +19,7 @@ func Standby(cfg Config) (*Role, error) {
 		return nil, err
 	}
 	r := newRole(cfg)
-	r.now.Store(&turn{why: errStandby, over: make(chan struct{})})
+	r.now.Store(&masterRun{why: errStandby, over: make(chan struct{})})
 	return r, nil
 }
 

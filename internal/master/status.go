@@ -19,7 +19,7 @@ import (
 // This file collects the core's facts for package status.
 
 // serveStatus serves wire.GetStatusPage.
-func (l *lead) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.GetStatusPage)
 	page := &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
 	reply, err := l.getStatus(ctx, page, r.Peer.Holder.Administers())
@@ -29,7 +29,7 @@ func (l *lead) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, e
 	return reply, err
 }
 
-func (l *lead) getStatus(ctx context.Context, page *wire.GetStatusPage, administrator bool) (wire.Message, error) {
+func (l *leaderCore) getStatus(ctx context.Context, page *wire.GetStatusPage, administrator bool) (wire.Message, error) {
 	f, err := l.statusFacts(ctx, page.After == 0)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (l *lead) getStatus(ctx context.Context, page *wire.GetStatusPage, administ
 }
 
 // explain serves wire.Explain.
-func (l *lead) explain(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) explain(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	f, err := l.statusFacts(ctx, false)
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func (l *lead) explain(ctx context.Context, r *rpc.Request) (wire.Message, error
 }
 
 // statusFacts collects the facts about placement. If all is set, it also asks the other masters and the features.
-func (l *lead) statusFacts(ctx context.Context, all bool) (f *status.Facts, err error) {
+func (l *leaderCore) statusFacts(ctx context.Context, all bool) (f *status.Facts, err error) {
 	f = &status.Facts{
 		Cluster: l.m.cfg.Cluster, History: l.info.History, Leader: l.m.cfg.Name, Term: l.term, Dead: l.m.cfg.Dead,
 		Refused: l.refusedDisks(), FailingTasks: l.tasks.Failing(),
@@ -82,7 +82,7 @@ func (l *lead) statusFacts(ctx context.Context, all bool) (f *status.Facts, err 
 }
 
 // sessionFacts collects the sessions of clients, and the last reports of the chunkservers.
-func (l *lead) sessionFacts(f *status.Facts) {
+func (l *leaderCore) sessionFacts(f *status.Facts) {
 	f.Chunkservers, f.Disks = map[ashlar.NodeID]status.Chunkserver{}, map[wire.UUID]status.Disk{}
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
@@ -93,14 +93,14 @@ func (l *lead) sessionFacts(f *status.Facts) {
 	for node, s := range l.servers {
 		f.Chunkservers[node] = status.Chunkserver{
 			Silent: now.Sub(s.renewed), NeverRenewed: s.conn == nil, Disconnected: s.conn != nil && !s.heard(), ClockAhead: s.ahead,
-			DataDir: s.room, Progress: s.progress, Synced: s.synced, Speed: s.speed.Clone(), SyncTail: s.end,
+			DataDir: s.dataDir, Progress: s.progress, Synced: s.synced, Speed: s.speed.Clone(), SyncTail: s.end,
 		}
 		for id, d := range s.disks {
 			f.Disks[id] = status.Disk{DiskInfo: d, Age: now.Sub(s.renewed), Space: s.space[id], Catalog: s.catalogs[id], Restoring: slices.Contains(s.restoring, id)}
 		}
 	}
 	for id, s := range l.sessions {
-		f.Sessions = append(f.Sessions, status.Session{Fencing: s.losing, SessionState: wire.SessionState{
+		f.Sessions = append(f.Sessions, status.Session{Fencing: s.expiring, SessionState: wire.SessionState{
 			ID: uint64(id), Name: s.name, Silent: now.Sub(s.renewed).Seconds(), Opens: l.opens.count(id), Release: s.release,
 		}})
 	}
@@ -110,7 +110,7 @@ func (l *lead) sessionFacts(f *status.Facts) {
 const stoppedAsk = 300 * time.Millisecond
 
 // askMasters collects the problems, racks and clocks of all masters.
-func (l *lead) askMasters(ctx context.Context, f *status.Facts) {
+func (l *leaderCore) askMasters(ctx context.Context, f *status.Facts) {
 	m := l.m
 	needsRacks := slices.ContainsFunc(f.Placement.Pools, func(p *placement.Pool) bool { return p.Domain == ashlar.DomainRack })
 	answers := parallel.Map(ctx, stoppedAsk, f.Raft.Members, func(ctx context.Context, mem consensus.MemberStatus) (a status.Master) {
@@ -145,7 +145,7 @@ func (l *lead) askMasters(ctx context.Context, f *status.Facts) {
 
 // rackOf returns the rack of a master, or "" if it has none. A master that does not
 // answer is in the rack that it last named.
-func (l *lead) rackOf(ctx context.Context, f *status.Facts, m consensus.MemberStatus) string {
+func (l *leaderCore) rackOf(ctx context.Context, f *status.Facts, m consensus.MemberStatus) string {
 	if n := f.Placement.Nodes[f.Placement.NodeByName(m.Name)]; n != nil && n.Up {
 		return n.Rack
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // table is the operation table. It has every request to the leader, except the operations on files,
-// objects and locks, which lead.operation dispatches.
+// objects and locks, which leaderCore.operation dispatches.
 type table map[wire.Kind]*leader.Operation
 
 func newTable(features []leader.Feature) table {
@@ -42,7 +42,7 @@ func (t table) apply(tx meta.Tx, now int64, body wire.Message) (wire.Message, st
 }
 
 // serveAlone serves a request outside of a session.
-func (l *lead) serveAlone(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) serveAlone(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	op := l.table[r.Msg.Kind()]
 	if op.NodesOnly {
 		if err := nodeOnly(r); err != nil {
@@ -56,7 +56,7 @@ func (l *lead) serveAlone(ctx context.Context, r *rpc.Request) (wire.Message, er
 }
 
 // serveInSession serves a session's operation that has a row in the table.
-func (l *lead) serveInSession(ctx context.Context, op *leader.Operation, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
+func (l *leaderCore) serveInSession(ctx context.Context, op *leader.Operation, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
 	if err := l.requireCapability(ctx, op, by, o.Body); err != nil {
 		return nil, err
 	}
@@ -66,14 +66,14 @@ func (l *lead) serveInSession(ctx context.Context, op *leader.Operation, by *rpc
 	return l.Evaluate(ctx, by, o, nil)
 }
 
-func (l *lead) requireCapability(ctx context.Context, op *leader.Operation, by *rpc.Peer, request wire.Message) error {
+func (l *leaderCore) requireCapability(ctx context.Context, op *leader.Operation, by *rpc.Peer, request wire.Message) error {
 	if op.Needs == nil || op.Needs(request) == 0 {
 		return nil
 	}
 	return l.features.releases.Require(ctx, by, op.Needs(request))
 }
 
-func (l *lead) Evaluate(ctx context.Context, by *rpc.Peer, o *wire.Operation, adjust func(*meta.Env)) (wire.Message, error) {
+func (l *leaderCore) Evaluate(ctx context.Context, by *rpc.Peer, o *wire.Operation, adjust func(*meta.Env)) (wire.Message, error) {
 	if !wire.Changes(o.Body) {
 		return l.read(ctx, o)
 	}

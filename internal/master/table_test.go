@@ -30,7 +30,7 @@ func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
-		conn, rows := c.dial("admin"), c.leader().master.lead.Load().table
+		conn, rows := c.dial("admin"), c.leader().master.core.Load().table
 		for _, kind := range slices.Sorted(slices.Values(wire.Kinds())) {
 			m, op := wire.New(kind), rows[kind]
 			switch {

@@ -43,7 +43,7 @@ var skips = []struct {
 
 // beginTerm writes the record of this term, unless it exists. It also skips the
 // identifiers that a lost part of the log may have issued unnoticed.
-func (l *lead) beginTerm(tx meta.Tx) error {
+func (l *leaderCore) beginTerm(tx meta.Tx) error {
 	if _, ok := tx.Get(key.Term(l.term)); ok {
 		return nil
 	}
@@ -110,7 +110,7 @@ func knowsDisk(tx meta.Tx, d *wire.DiskPosition) bool {
 }
 
 // exchangePositions serves wire.ExchangePositions.
-func (l *lead) exchangePositions(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) exchangePositions(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	ready, err := leader.Query(l, func(tx meta.Tx) (bool, error) {
 		_, inUse := tx.Get(key.Positions())
 		_, begun := tx.Get(key.Term(l.term))

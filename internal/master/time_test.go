@@ -36,7 +36,7 @@ func TestOperationTimeNeverGoesBackAndTimestampsDoAfterALargeCorrection(t *testi
 		}{{30 * time.Second, 15 * time.Second, false}, {time.Hour, 20 * time.Second, true}} {
 			clk := &wallClock{Clock: clock.Real}
 			clk.at.Store(1)
-			l := &lead{m: &Master{clk: clk}}
+			l := &leaderCore{m: &Master{clk: clk}}
 			l.now, l.nowAt = clk.Wall()+int64(c.lead), clk.Now()
 			first := l.OperationTime()
 			clk.at.Add(int64(20 * time.Second))
@@ -57,7 +57,7 @@ func TestOperationTimeNeverGoesBackAndTimestampsDoAfterALargeCorrection(t *testi
 func TestAJumpOfTheClockRenewsTickets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := &wallClock{Clock: clock.Real}
-		l := &lead{m: &Master{clk: clk, store: memoryStore(t)}}
+		l := &leaderCore{m: &Master{clk: clk, store: memoryStore(t)}}
 		l.m.cfg.Secret, l.info = testSecret, new(leader.Term)
 		s := &clientSession{id: ashlar.SessionID(1), hello: true}
 		if l.renew(s).Ticket == nil {
@@ -90,7 +90,7 @@ func TestWhatIsDroppedByTimeIsDroppedAfterEverybodyKnowsTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := &wallClock{Clock: clock.Real}
 		clk.at.Store(1)
-		l := &lead{m: &Master{clk: clk}}
+		l := &leaderCore{m: &Master{clk: clk}}
 		l.m.cfg.Dead = 3500 * time.Millisecond
 		l.now, l.nowAt = clk.Wall(), clk.Now()
 		if _, ok := l.longPast(); ok {

@@ -19,7 +19,7 @@ const (
 
 // together tells whether new files of an operation's client lie together, and notes which
 // were written.
-func (l *lead) together(o *wire.Operation) bool {
+func (l *leaderCore) together(o *wire.Operation) bool {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s := l.sessions[o.Session]

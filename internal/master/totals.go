@@ -16,7 +16,7 @@ import (
 
 // Totals of a key that does not administer, over all of its sessions.
 const (
-	// keySessionsMax counts lost ones while they are in the list of fences, which one key must not fill.
+	// keySessionsMax counts expired ones while they are in the list of fences, which one key must not fill.
 	keySessionsMax = 1024
 	keyOpensMax    = 1 << 20
 	keyLocksMax    = 1 << 16 // locked files, and named locks
@@ -42,7 +42,7 @@ func (t *totals) of(id wire.KeyID) *total {
 }
 
 // headroom bounds a number without being told when it falls: it is counted when the limit may have
-// been reached. Its mutex is taken before lead.sessMu.
+// been reached. Its mutex is taken before leaderCore.sessMu.
 type headroom struct {
 	mu   sync.Mutex
 	left int        // at least
@@ -69,8 +69,8 @@ func tooMany(h *wire.Holder, kind ashlar.Kind, limit int, what string) error {
 	return ashlar.E("", kind, "", fmt.Errorf("key %s has reached its limit of %d %s; move some of its clients to another key", h.Name, limit, what))
 }
 
-// roomForSession refuses a session that was just made, if it is one too many.
-func roomForSession(tx meta.Tx, h *wire.Holder) error {
+// checkSessionLimit refuses a session that was just made, if it is one too many.
+func checkSessionLimit(tx meta.Tx, h *wire.Holder) error {
 	if h.Administers() {
 		return nil
 	}
@@ -83,7 +83,7 @@ func roomForSession(tx meta.Tx, h *wire.Holder) error {
 
 // charge counts what a key's request may add. Others wait for a hello and for leases, so these
 // are not refused: their files are not kept open.
-func (l *lead) charge(tx meta.Tx, h *wire.Holder, m wire.Message) error {
+func (l *leaderCore) charge(tx meta.Tx, h *wire.Holder, m wire.Message) error {
 	var opens, locks bool
 	switch m := m.(type) {
 	case *wire.Operation:
@@ -120,18 +120,18 @@ func (l *lead) charge(tx meta.Tx, h *wire.Holder, m wire.Message) error {
 	return nil
 }
 
-func (l *lead) takeOpens(key wire.KeyID, n int) bool {
+func (l *leaderCore) takeOpens(key wire.KeyID, n int) bool {
 	return l.totals.of(key).opens.take(n, keyOpensMax, l.m.clk.Now(), func() int { return l.sum(key, l.opens.count) })
 }
 
-func (l *lead) takeLock(tx meta.Tx, key wire.KeyID) bool {
+func (l *leaderCore) takeLock(tx meta.Tx, key wire.KeyID) bool {
 	return l.totals.of(key).locks.take(1, keyLocksMax, l.m.clk.Now(), func() int {
 		return l.sum(key, func(s ashlar.SessionID) int { return lock.Count(tx, s) })
 	})
 }
 
 // sum adds up over the sessions of a key.
-func (l *lead) sum(key wire.KeyID, count func(ashlar.SessionID) int) (n int) {
+func (l *leaderCore) sum(key wire.KeyID, count func(ashlar.SessionID) int) (n int) {
 	var ids []ashlar.SessionID
 	l.sessMu.Lock()
 	for id, s := range l.sessions {

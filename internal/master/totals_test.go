@@ -32,7 +32,7 @@ func TestHeadroomIsCountedSeldomAndComesBack(t *testing.T) {
 
 func TestTheLocksOfAllSessionsOfAKeyCountTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &lead{m: &Master{clk: clock.Real}, sessions: map[ashlar.SessionID]*clientSession{1: {key: 7}, 2: {key: 7}, 3: {key: 8}}}
+		l := &leaderCore{m: &Master{clk: clock.Real}, sessions: map[ashlar.SessionID]*clientSession{1: {key: 7}, 2: {key: 7}, 3: {key: 8}}}
 		tx := new(metatest.Mem)
 		for n := range uint64(keyLocksMax) {
 			key.StoreMark(tx, key.Locker(ashlar.SessionID(1+n%2), ashlar.InPartition[ashlar.Inode](key.VolumePartition, n)))
@@ -55,20 +55,20 @@ func TestLostSessionsCountTowardsAKeyUntilTheyAreSwept(t *testing.T) {
 	for range keySessionsMax + 1 {
 		s, _, _ = session.Make(tx, 0, &session.Request{Incarnation: 1, Key: h.ID})
 	}
-	session.Lose(tx, s.ID, 0)
+	session.Expire(tx, s.ID, 0)
 	session.FenceDone(tx, s.ID)
-	if err := roomForSession(tx, h); !errors.Is(err, ashlar.Busy) {
+	if err := checkSessionLimit(tx, h); !errors.Is(err, ashlar.Busy) {
 		t.Errorf("one too many: %v", err)
 	}
 	session.Sweep(tx, 1, 100)
-	if of, _ := session.KeyOf(tx, s.ID); of != 0 || roomForSession(tx, h) != nil {
-		t.Errorf("swept, it is of key %v: %v", of, roomForSession(tx, h))
+	if of, _ := session.KeyOf(tx, s.ID); of != 0 || checkSessionLimit(tx, h) != nil {
+		t.Errorf("swept, it is of key %v: %v", of, checkSessionLimit(tx, h))
 	}
 }
 
 func TestAKeyIsNotRenewedWhileALeaderWaitsForItsHello(t *testing.T) {
 	s := &clientSession{key: 7, renewed: 5}
-	if r := new(lead).renew(s); !r.NeedHello || r.LeaseMs != 0 || s.renewed != 5 {
+	if r := new(leaderCore).renew(s); !r.NeedHello || r.LeaseMs != 0 || s.renewed != 5 {
 		t.Errorf("%+v, renewed at %v", r, s.renewed)
 	}
 }

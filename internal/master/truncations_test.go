@@ -56,7 +56,7 @@ func testDiscards(t *testing.T, kinds []string, test func(*testing.T, *discard))
 	}
 }
 
-func (d *discard) lead() *lead { return d.leader().master.lead.Load() }
+func (d *discard) lead() *leaderCore { return d.leader().master.core.Load() }
 
 func (d *discard) write(size uint64) {
 	d.do(d.writer, &wire.Commit{Inode: d.file.Attr.Inode, Layer: d.file.Object.Layer, Gen: d.file.Object.Gen, Size: size}, d.file)
@@ -139,7 +139,7 @@ func TestACutDoesNotBeginAfterAnotherClientsWrite(t *testing.T) {
 	testDiscards(t, []string{"cut"}, func(t *testing.T, d *discard) {
 		need := d.needCut()
 		d.write(200)
-		d.lead().makeCut(need, &d.op)
+		d.lead().runLayerChange(need, &d.op)
 		d.wantSize(200)
 	})
 }
@@ -147,20 +147,20 @@ func TestACutDoesNotBeginAfterAnotherClientsWrite(t *testing.T) {
 // I-7
 func TestACloneDoesNotReplaceWritesMadeDuringItsFreeze(t *testing.T) {
 	for name, finish := range map[string]func(*discard, *meta.NeedLayerChange) error{
-		"from memory": func(d *discard, need *meta.NeedLayerChange) error { return d.lead().finishCut(need) },
+		"from memory": func(d *discard, need *meta.NeedLayerChange) error { return d.lead().finishLayerChange(need) },
 		"from its record": func(d *discard, need *meta.NeedLayerChange) error {
-			stored, err := leader.Query(d.lead(), func(tx meta.Tx) (*meta.NeedLayerChange, error) { return pendingCut(tx, need.Layer) })
+			stored, err := leader.Query(d.lead(), func(tx meta.Tx) (*meta.NeedLayerChange, error) { return pendingLayerChange(tx, need.Layer) })
 			if err != nil || stored.Op.If != nil {
 				d.t.Fatalf("an older master cannot read the record: %v", err)
 			}
-			d.lead().makeCut(stored, nil)
+			d.lead().runLayerChange(stored, nil)
 			return nil
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testDiscards(t, []string{"Clone", "CloneInto"}, func(t *testing.T, d *discard) {
 				need := d.needCut()
-				d.lead().cuts.join(need.Layer, func() {}) // the test drives the freeze
+				d.lead().layerChanges.join(need.Layer, func() {}) // the test drives the freeze
 				d.change(func(tx meta.Tx, _ *meta.Env) error { return namespace.BeginLayerChange(tx, need) })
 				d.write(200)
 				if err := finish(d, need); err != nil {

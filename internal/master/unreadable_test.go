@@ -24,7 +24,7 @@ func TestALeaderThatCanNotReadHandsLeadershipOn(t *testing.T) {
 		conn := c.dial("client")
 		dir := c.makeVolume(conn)
 		before := c.leader().master
-		e := &before.lead.Load().evaluator
+		e := &before.core.Load().evaluator
 		e.mu.Lock()
 		e.tx.store = unreadable{e.tx.store}
 		e.mu.Unlock()

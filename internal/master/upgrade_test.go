@@ -112,7 +112,7 @@ func TestALaterCapabilityIsActivatedWhenAllNodesHaveIt(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1, nil)
 				c.startAll()
-				c.leader().master.lead.Load().table[needing.Kind()].Needs = func(m wire.Message) wire.Capability {
+				c.leader().master.core.Load().table[needing.Kind()].Needs = func(m wire.Message) wire.Capability {
 					if m.(*wire.PutDocuments).Documents[0].Name == "feature" {
 						return wire.LatestCapability
 					}

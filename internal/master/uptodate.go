@@ -23,7 +23,7 @@ import (
 // because the node's earlier incarnation must first be found dead.
 const cleanWait = 2500 * time.Millisecond
 
-// promotions is the leader's state for replacing in-sync members that do not serve.
+// promotions is the leader's state for replacing in-sync replicas that do not serve.
 type promotions struct {
 	checks leader.Workers[ashlar.NodeID]
 	// An unclean disk may have lost writes. A disk with a rebuilt catalog cannot detect such a loss.
@@ -44,7 +44,7 @@ type delayedDisk struct {
 }
 
 // reportChange serves wire.ReportChange.
-func (l *lead) reportChange(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) reportChange(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.ReportChange)
 	node, err := l.Chunkserver(q.Session)
 	if err != nil {
@@ -56,7 +56,7 @@ func (l *lead) reportChange(ctx context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // trackChanges serves wire.TrackChanges.
-func (l *lead) trackChanges(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) trackChanges(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.TrackChanges)
 	if q.Incarnation == 0 {
 		return &wire.Empty{}, nil
@@ -71,14 +71,14 @@ func (l *lead) trackChanges(ctx context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // trackRebuilds serves wire.TrackRebuilds.
-func (l *lead) trackRebuilds(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+func (l *leaderCore) trackRebuilds(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.TrackRebuilds)
 	return &wire.Empty{}, l.awaitCleanReplicas(ctx, &l.promotions.rebuilt, q.Node, q.Disks)
 }
 
 // awaitCleanReplicas adds a node's disks to a list, and delays the node for a bounded time.
 // Unlisted replicas then become the source of the resynchronization.
-func (l *lead) awaitCleanReplicas(ctx context.Context, list *delayedDisks, node wire.UUID, disks []wire.UUID) error {
+func (l *leaderCore) awaitCleanReplicas(ctx context.Context, list *delayedDisks, node wire.UUID, disks []wire.UUID) error {
 	if len(disks) == 0 {
 		return nil
 	}
@@ -136,7 +136,7 @@ func (d *delayedDisks) hasSince(id wire.UUID, t clock.Time) bool {
 }
 
 // isHeard tells whether a chunkserver is connected to this leader.
-func (l *lead) isHeard(id ashlar.NodeID) bool {
+func (l *leaderCore) isHeard(id ashlar.NodeID) bool {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s := l.servers[id]
@@ -144,7 +144,7 @@ func (l *lead) isHeard(id ashlar.NodeID) bool {
 }
 
 // startPromotions starts to replace unavailable in-sync replicas with replicas that have missed no write.
-func (l *lead) startPromotions(context.Context) error {
+func (l *leaderCore) startPromotions(context.Context) error {
 	v, err := l.Placement()
 	if err != nil {
 		return err
@@ -157,7 +157,7 @@ func (l *lead) startPromotions(context.Context) error {
 }
 
 // promote promotes those candidates of one node that the node confirms.
-func (l *lead) promote(n *placement.Node, candidates []wire.CheckReplica) error {
+func (l *leaderCore) promote(n *placement.Node, candidates []wire.CheckReplica) error {
 	var confirmed []wire.CheckReplica
 	for _, q := range candidates {
 		err := leader.CallNode(l.ctx, l, n.Addr, &q, &wire.Empty{})

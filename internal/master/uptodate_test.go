@@ -38,7 +38,7 @@ func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
 		eventually(t, "all is redundant", func() bool { s := c.status(); return s.Redundant && len(s.Groups) == 16 })
 		s1.stop()
 		eventually(t, "s1 left the in-sync sets", func() bool {
-			v, err := c.leader().master.lead.Load().Placement()
+			v, err := c.leader().master.core.Load().Placement()
 			return err == nil && !v.Serves(1)
 		})
 		written := wire.ReportChange{Session: s2.reg.Session, Group: 1, Epoch: ashlar.Epoch(c.status().Groups[0].Epoch)}
@@ -47,7 +47,7 @@ func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
 
 		must(c.track("s1", 2))
 		s1 = c.fakeServerAt("s1", s1.addr, 2, 1)
-		promotions := &c.leader().master.lead.Load().promotions
+		promotions := &c.leader().master.core.Load().promotions
 		var asked atomic.Int64
 		s1.handle((&wire.CheckReplica{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 			if asked.Add(1); !promotions.unclean.hasSince(wire.UUID{2}, 0) { // s1 confirms once s2 is waiting

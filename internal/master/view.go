@@ -81,10 +81,10 @@ func (m *Master) viewWith(pattern readPattern, f func(meta.Tx) error) (err error
 
 // Read implements leader.Leader. After a failed read, this master hands over
 // its leadership.
-func (l *lead) Read(f func(meta.Tx) error) error { return l.checkRead(l.m.Read(f)) }
+func (l *leaderCore) Read(f func(meta.Tx) error) error { return l.checkRead(l.m.Read(f)) }
 
-// checkRead replaces a readError with the result of [lead.unreadable].
-func (l *lead) checkRead(err error) error {
+// checkRead replaces a readError with the result of [core.unreadable].
+func (l *leaderCore) checkRead(err error) error {
 	if failed, ok := errors.AsType[readError](err); ok {
 		return l.unreadable("read metadata", failed.error)
 	}

@@ -34,9 +34,9 @@ type viewChange struct {
 	tiers    bool        // it is of a tier or a shard set, which no Watch returns
 }
 
-// note records the writes of a log entry. It must be called before the store has them, so that no
+// record records the writes of a log entry. It must be called before the store has them, so that no
 // snapshot has a write that is not recorded.
-func (c *viewCache) note(index uint64, ops []kv.Op) {
+func (c *viewCache) record(index uint64, ops []kv.Op) {
 	c.pendingMu.Lock()
 	defer c.pendingMu.Unlock()
 	for i := range ops {
@@ -55,7 +55,7 @@ func (c *viewCache) note(index uint64, ops []kv.Op) {
 	}
 }
 
-func (l *lead) Placement() (*placement.View, error) {
+func (l *leaderCore) Placement() (*placement.View, error) {
 	c := &l.views
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,8 +96,8 @@ func (c *viewCache) refresh(tx meta.Tx, revision uint64) error {
 		if x.group == 0 && !x.tiers {
 			c.allChanged = max(c.allChanged, x.index)
 		}
-		c.noteMembers(c.view, x)
-		c.noteMembers(v, x)
+		c.recordReplicas(c.view, x)
+		c.recordReplicas(v, x)
 	}
 	c.view, c.revision = v, revision
 	c.pendingMu.Lock()
@@ -106,8 +106,8 @@ func (c *viewCache) refresh(tx meta.Tx, revision uint64) error {
 	return nil
 }
 
-// noteMembers records that a change concerns the nodes of its group in a view.
-func (c *viewCache) noteMembers(v *placement.View, x viewChange) {
+// recordReplicas records that a change concerns the nodes of its group in a view.
+func (c *viewCache) recordReplicas(v *placement.View, x viewChange) {
 	if v == nil || v.Group(x.group) == nil {
 		return
 	}
@@ -117,7 +117,7 @@ func (c *viewCache) noteMembers(v *placement.View, x viewChange) {
 }
 
 // changedFor returns the log index of the last change that concerns a chunkserver.
-func (l *lead) changedFor(node ashlar.NodeID) (uint64, error) {
+func (l *leaderCore) changedFor(node ashlar.NodeID) (uint64, error) {
 	if _, err := l.Placement(); err != nil {
 		return 0, err
 	}
@@ -127,7 +127,7 @@ func (l *lead) changedFor(node ashlar.NodeID) (uint64, error) {
 	return min(c.revision, max(c.allChanged, c.nodeChanged[node])), nil
 }
 
-func (l *lead) PlacementChanged() <-chan struct{} {
+func (l *leaderCore) PlacementChanged() <-chan struct{} {
 	_, changed := l.m.revision()
 	return changed
 }

@@ -15,7 +15,7 @@ func TestAQueuedLockWithdrawalIsEvaluatedAfterItsDeadline(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		owner, waiter := c.dial("owner"), c.dial("waiter")
-		ino, l := c.makeVolume(owner), c.leader().master.lead.Load()
+		ino, l := c.makeVolume(owner), c.leader().master.core.Load()
 		lock := whole(ino, wire.Exclusive)
 		c.set(owner, lock)
 		c.waits(waiter, 1, lock)

@@ -84,7 +84,7 @@ type Node struct {
 	files    descriptors
 	disks    []config.Disk // at the start, with those that commands have added and removed
 	meter    meter.Node
-	ring     *trust.Ring
+	ring     *trust.KeyRing
 	renewer  *enrol.Renewer
 	server   *rpc.Server
 	client   *rpc.Client

@@ -24,7 +24,7 @@ import (
 
 // InNode returns conf for a client inside a node. The client calls the servers in local without
 // a socket, and authenticates with the node's ring. Either may be nil.
-func InNode(conf client.Config, local *rpc.Local, ring *trust.Ring) client.Config {
+func InNode(conf client.Config, local *rpc.Local, ring *trust.KeyRing) client.Config {
 	s := clienthook.SettingsOf(&conf)
 	s.Local, s.Ring = local, ring
 	return conf
@@ -67,7 +67,7 @@ func PageConn(conf client.Config, c *rpc.Client, leader *masterconn.Leader, stat
 
 func newConn(conf client.Config, route adminconn.Route, opts adminconn.Options) *admin.Conn {
 	if opts.Ring = caller(conf).Ring; opts.Ring == nil {
-		opts.Ring = trust.NewRing(conf.Secret, nil)
+		opts.Ring = trust.NewKeyRing(conf.Secret, nil)
 	}
 	return (*admin.Conn)(adminconn.New(route, opts))
 }

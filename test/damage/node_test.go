@@ -85,7 +85,7 @@ type node struct {
 
 	running bool
 	// The remaining fields are valid while the node runs.
-	ring        *trust.Ring
+	ring        *trust.KeyRing
 	server      *rpc.Server
 	client      *rpc.Client
 	master      *master.Role
@@ -130,7 +130,7 @@ func (n *node) start(delay time.Duration) (err error) {
 		Replicas: 2,
 		Name:     n.name, Addr: n.addr(), Cluster: clusterID, Secret: secret, Ring: n.ring, Dir: path.Join(dataDir, "master"), FS: fsys,
 		Masters: c.peers(), Server: n.server, RPC: n.client, Clock: clk, Logger: n.log, RepairAfter: repairAfter,
-		SnapshotThresholdBytes: c.logBytes, SegmentBytes: 256 * kib, NoWitness: true, Chunkserver: true, Trash: trash.Config{Retention: -1},
+		SnapshotThresholdBytes: c.logBytes, SegmentBytes: 256 * kib, NoProofOfDeath: true, Chunkserver: true, Trash: trash.Config{Retention: -1},
 		Fatal: func(err error) { panic(fmt.Sprintf("the master of %s ended its process: %v", n.name, err)) },
 	})
 	if err != nil {

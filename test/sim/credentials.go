@@ -46,12 +46,12 @@ func (f *keyFile) Write(text []byte) error {
 
 // keyRing returns the credentials for a new session with a key, or nil in a run without certificates. A rotation
 // waits for every key to be used, so hosts that connect only at times share the administrator's key file.
-func (c *Cluster) keyRing(key string) *trust.Ring {
+func (c *Cluster) keyRing(key string) *trust.KeyRing {
 	f := cmp.Or(c.keys[key], c.keys[adminHost])
 	if f == nil {
 		return nil
 	}
-	ring, err := trust.OpenRing(nil, f.text, f, "")
+	ring, err := trust.OpenKeyRing(nil, f.text, f, "")
 	if err != nil {
 		panic(err) // no fault damages a key file
 	}
@@ -86,7 +86,7 @@ func (m *Machine) host(fsys vfs.FS) enrol.Machine {
 }
 
 // storedRing returns the credentials on the machine's disk, without meeting the disk's faults.
-func (m *Machine) storedRing() (*trust.Ring, error) {
+func (m *Machine) storedRing() (*trust.KeyRing, error) {
 	return m.host(m.disks[0].mem).Open(m.trustFile(), m.c.id, m.name, m.c.secret)
 }
 
@@ -164,7 +164,7 @@ func (r *run) formCluster() error {
 	}
 	startAll(c.masters())
 	first := c.masters()[0]
-	var ring *trust.Ring
+	var ring *trust.KeyRing
 	err := eventually(setupTimeout, func() (err error) {
 		if ring, err = first.storedRing(); err == nil && !ring.Trust().SecretRetired {
 			err = errors.New("the new cluster has not retired its secret")
@@ -195,7 +195,7 @@ func (r *run) formCluster() error {
 }
 
 // identity returns the identity of a client. It has the secret only if ring is nil.
-func (c *Cluster) identity(name string, ring *trust.Ring) rpc.Identity {
+func (c *Cluster) identity(name string, ring *trust.KeyRing) rpc.Identity {
 	id := rpc.Identity{
 		Cluster: c.id, Role: wire.RoleClient, Name: name, Incarnation: ashlar.Incarnation(c.random()), Ring: ring,
 	}

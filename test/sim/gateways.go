@@ -137,7 +137,7 @@ func (c *Cluster) session(name, host string, clk *hostClock) sdk.Config {
 }
 
 // sessionWith is session with other credentials than the host's key. It uses the secret if ring is nil.
-func (c *Cluster) sessionWith(ring *trust.Ring, name, host string, clk *hostClock) sdk.Config {
+func (c *Cluster) sessionWith(ring *trust.KeyRing, name, host string, clk *hostClock) sdk.Config {
 	conf := sdk.Config{
 		Cluster: c.id, Masters: c.masterAddrs(), Name: name, Logger: c.logger(host), Dial: c.net.Dialer(host),
 		ObjectLifetime: c.conf.ObjectLifetime,

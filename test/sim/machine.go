@@ -54,7 +54,7 @@ type process struct {
 	served chan struct{}
 	fs     machineFS
 
-	ring       *trust.Ring        // nil in a run without certificates
+	ring       *trust.KeyRing     // nil in a run without certificates
 	stopKeeper context.CancelFunc // likewise
 
 	stopping, stopped bool // a clean stop has begun, or is complete
@@ -109,7 +109,7 @@ func (p *process) start() error {
 			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, Ring: p.ring, Dir: m.disks[0].path + "/master", FS: p.fs,
 			Chunkserver: m.roles.chunkserver, Masters: c.masterPeers(), Server: p.server, RPC: p.client, Clock: m.clock, Logger: log,
 			Fatal:    func(error) { m.crash() },
-			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoWitness: c.conf.NoWitness, RepairAfter: c.conf.RepairAfter,
+			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoProofOfDeath: c.conf.NoWitness, RepairAfter: c.conf.RepairAfter,
 			CacheBytes:     c.conf.LogBytes, // a small one makes the leader prefetch
 			Trash:          c.conf.trash(),
 			BucketStepsMax: 3, // the workloads have few keys

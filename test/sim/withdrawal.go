@@ -69,7 +69,7 @@ func (r *run) prepareWithdrawal() error {
 			return fmt.Errorf("before any fault, the credential of %s does not work: %w", name, err)
 		}
 	}
-	w.old["the retired secret"] = trust.NewRing(c.secret, nil).Stored()
+	w.old["the retired secret"] = trust.NewKeyRing(c.secret, nil).Stored()
 	return r.withAdministrator(func(ctx context.Context, k *sdk.Client) error {
 		t, err := k.Admin().Trust(ctx)
 		if err != nil {
@@ -206,9 +206,9 @@ func (r *run) checkRefusals(m *Machine) error {
 // probe connects to a machine with a credential, and sends a request.
 func (r *run) probe(m *Machine, s *trust.Stored) error {
 	defer setNode(setNode(r.admin.node))
-	ring := trust.NewRing(s.Secret, nil)
+	ring := trust.NewKeyRing(s.Secret, nil)
 	if len(s.Credentials) > 0 {
-		ring = trust.NewRing(nil, s.Credentials[0])
+		ring = trust.NewKeyRing(nil, s.Credentials[0])
 	}
 	client := rpc.NewClient(r.c.identity("probe", ring), rpc.ClientOptions{Clock: r.admin.clock, Dial: r.c.net.Dialer(r.admin.name)})
 	defer client.Close()

@@ -208,7 +208,7 @@ func TestAMachinesStateIsProtectedAtEveryGateway(t *testing.T) {
 }
 
 // dialTLS connects to a server that the authority of another ring vouches for, with a key or without.
-func (s *setting) dialTLS(server, key *trust.Ring) *peer {
+func (s *setting) dialTLS(server, key *trust.KeyRing) *peer {
 	s.t.Helper()
 	p := s.dial(0)
 	if _, err := oncrpc.NewClient(p.c).Do(s.t.Context(), &oncrpc.Call{Program: program, Version: version, Flavor: 7}, nil); err != nil {

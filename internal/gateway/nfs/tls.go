@@ -12,7 +12,7 @@ import (
 // TLS is what a gateway shows to clients that ask for it (RFC 9289), and whom it believes.
 type TLS struct {
 	// Ring knows the cluster's keys, and has the node's certificate. Without one there is no TLS.
-	Ring *trust.Ring
+	Ring *trust.KeyRing
 	// CertificateFile and KeyFile, unless "", are shown in place of the node's. They are read for each connection.
 	CertificateFile, KeyFile string
 	// IdentifyPredecessorKey, unless nil, identifies a certificate that the cluster's CA has not signed.

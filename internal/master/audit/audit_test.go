@@ -130,7 +130,7 @@ func TestWhatDocumentsSay(t *testing.T) {
 
 func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
 	s := newState(t)
-	x, err := meta.Tenants(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "c", Label: "NFSv4 desk"})
+	x, err := meta.NFSClients(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "c", Label: "NFSv4 desk"})
 	s.check(err)
 	o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.ClearTenant{Forget: true}}
 	for _, host := range []string{state.ExportSessions + "n1", "desk:1"} {
@@ -143,7 +143,7 @@ func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
 
 func TestAMachineThatTakesTheNameOfAnNFSClientIsReported(t *testing.T) {
 	s := newState(t)
-	x, err := meta.Tenants(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "4/Linux NFSv4.2 localhost", Label: "nfs4 192.0.2.11"})
+	x, err := meta.NFSClients(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "4/Linux NFSv4.2 localhost", Label: "nfs4 192.0.2.11"})
 	s.check(err)
 	for _, displaced := range []bool{false, true} {
 		o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.LabelTenant{Label: "nfs4 192.0.2.12", Displaced: displaced}}
@@ -162,7 +162,7 @@ func TestOneHappeningIsOneEventForAllGroups(t *testing.T) {
 	}
 	for range 10 {
 		members := []ashlar.Member{{Disk: 1, State: ashlar.InSync}, {Disk: 2, State: ashlar.InSync}}
-		v.Groups = append(v.Groups, &placement.Group{Group: ashlar.Group{Members: members}, Seats: make([]placement.Seat, 2)})
+		v.Groups = append(v.Groups, &placement.Group{Group: ashlar.Group{Members: members}, Slots: make([]placement.Slot, 2)})
 	}
 	each := func(to ashlar.MemberState, want string) {
 		t.Helper()

@@ -12,7 +12,7 @@ import (
 // Displaced is the Rule for wire.LabelTenant. A machine may have taken over the name of another NFS 4 client.
 func Displaced(log event.Log, _ *wire.Holder, o *wire.Operation) func(wire.Message) error {
 	m := o.Body.(*wire.LabelTenant)
-	was, err := meta.Tenants(log.Tx).Get(o.For.ID)
+	was, err := meta.NFSClients(log.Tx).Get(o.For.ID)
 	return func(wire.Message) error {
 		if err != nil || !m.Displaced {
 			return err
@@ -30,7 +30,7 @@ func Displaced(log event.Log, _ *wire.Holder, o *wire.Operation) func(wire.Messa
 
 // Evicted is the Rule for wire.ClearTenant.
 func Evicted(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
-	t, err := meta.Tenants(log.Tx).Get(o.For.ID)
+	t, err := meta.NFSClients(log.Tx).Get(o.For.ID)
 	return func(reply wire.Message) error {
 		if gone, ok := reply.(*wire.TenantAnswer); err != nil || isOwn(by, log.By.Host) || !ok || !gone.Yes {
 			return err

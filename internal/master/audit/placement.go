@@ -176,7 +176,7 @@ func causesOf(v *placement.View, p *placement.Pool, g *placement.Group) []string
 			d.Addf(true, "disk %d is out of service", m.Disk)
 		case v.Draining(m.Disk):
 			d.Addf(true, "disk %d is being drained", m.Disk)
-		case g.Seats[i].Leave:
+		case g.Slots[i].Leave:
 			d.Addf(true, "disk %d is being rebalanced", m.Disk)
 		default:
 			d.Addf(m.State != ashlar.InSync && len(g.Members) <= int(p.Replicas), "disk %d is out of date", m.Disk)

@@ -12,8 +12,8 @@ import (
 
 // appendJob is something for the append goroutine; one field is set.
 type appendJob struct {
-	msg *raftpb.Message // MsgStorageAppend
-	cut *wal.Mark       // the log may be cut here
+	msg     *raftpb.Message // MsgStorageAppend
+	compact *wal.Mark       // the log may be compacted here
 }
 
 // runAppend is the append goroutine: everything queued becomes one write and
@@ -37,8 +37,8 @@ func (n *Node) runAppend() {
 		}
 		size := n.wal.Bytes()
 		n.logSize.Store(size)
-		if size >= max(n.cutAt, n.needed.Load()) {
-			n.requestCut()
+		if size >= max(n.compactAt, n.needed.Load()) {
+			n.requestCompaction()
 		}
 	}
 }
@@ -57,20 +57,20 @@ func (n *Node) appendJobs(jobs []appendJob) error {
 		return nil
 	}
 	for _, j := range jobs {
-		if j.cut != nil {
-			if j.cut.Index <= n.wal.Begins() {
+		if j.compact != nil {
+			if j.compact.Index <= n.wal.Begins() {
 				continue // a checkpoint was installed meanwhile
 			}
-			n.storage.compact(Position{j.cut.Term, j.cut.Index})
-			batch.Mark = j.cut
+			n.storage.compact(Position{j.compact.Term, j.compact.Index})
+			batch.Mark = j.compact
 			if err := flush(); err != nil {
 				return err
 			}
 			if err := n.wal.Truncate(); err != nil {
 				return err
 			}
-			n.cutAt = n.wal.Bytes() + n.cfg.SnapshotThresholdBytes/2
-			n.cutAt = max(n.cutAt, n.cfg.SnapshotThresholdBytes)
+			n.compactAt = n.wal.Bytes() + n.cfg.SnapshotThresholdBytes/2
+			n.compactAt = max(n.compactAt, n.cfg.SnapshotThresholdBytes)
 			continue
 		}
 		if !raft.IsEmptySnap(j.msg.GetSnapshot()) {

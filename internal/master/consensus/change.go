@@ -349,7 +349,7 @@ func (n *Node) MemberStarted(id, incarnation uint64) {
 // leaveDeadLeader calls an election if the leader is known to be dead.
 func (n *Node) leaveDeadLeader() {
 	id := n.lead.Leader
-	if id == 0 || n.lead.Self || n.life.term != n.lead.Term || n.life.incarnation > n.dead[id] {
+	if id == 0 || n.lead.Self || n.leading.term != n.lead.Term || n.leading.incarnation > n.dead[id] {
 		return
 	}
 	if err := n.rn.ForgetLeader(); err != nil {

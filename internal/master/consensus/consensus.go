@@ -64,7 +64,7 @@ type Config struct {
 	Dropped func(term, from uint64)
 
 	// SnapshotThresholdBytes is the size of the log at which the store is
-	// flushed and the log cut; 0 means 64 MiB.
+	// flushed and the log compacted; 0 means 64 MiB.
 	SnapshotThresholdBytes int64
 	// TailBytesMin is the least size of the cache of recent entries, which outlasts a compaction of the log.
 	TailBytesMin int64

@@ -12,7 +12,7 @@
 //	raft    owns the raft state; steps messages, ticks and proposals
 //	append  owns the log; one write and one sync for all that is queued
 //	apply   owns the order of Apply, Restore and LeaderChanged
-//	cut     flushes the store and cuts the log when it has grown
+//	compact flushes the store and compacts the log when it has grown
 //
 // They hand work on through queues. The leader sends an append to its
 // followers before its own sync has ended, but counts itself only after (I-1).

@@ -23,7 +23,7 @@ import (
 //	  stamp      u64 little-endian: the leader's clock when it sent an append,
 //	             heartbeat or call to take over, and the latest taken of
 //	             these in the answer; the leader's lease is counted from it
-//	  life       how often the sending member was started: proof that one life
+//	  incarnation  how often the sending member was started: proof that one run
 //	             of a leader is over says nothing of the next
 //	  context    length, bytes
 //	  entries    count; each: term, type u8, length, data. Their indexes
@@ -52,8 +52,8 @@ const flagReject = 1
 // incarnation of the member that sent it.
 type message struct {
 	*raftpb.Message
-	stamp int64
-	life  uint64
+	stamp       int64
+	incarnation uint64
 }
 
 // accepted tells which messages come from other members; all others are made
@@ -84,7 +84,7 @@ func appendMessage(b []byte, m message) []byte {
 		b = binary.AppendUvarint(b, n)
 	}
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.stamp))
-	b = binary.AppendUvarint(b, m.life)
+	b = binary.AppendUvarint(b, m.incarnation)
 	b = binary.AppendUvarint(b, uint64(len(m.Context)))
 	b = append(b, m.Context...)
 	b = binary.AppendUvarint(b, uint64(len(m.Entries)))
@@ -200,7 +200,7 @@ func decodeMessage(r *reader, from, to uint64) (message, bool) {
 	if s := r.bytes(8); s != nil {
 		m.stamp = int64(binary.LittleEndian.Uint64(s))
 	}
-	m.life = r.uvarint()
+	m.incarnation = r.uvarint()
 	n := r.uvarint()
 	if n > contextMax {
 		return m, false

@@ -28,11 +28,11 @@ type Node struct {
 	incarnation uint64
 	storage     *storage
 
-	inbox   *queue[event]
-	appendq *queue[appendJob]
-	applyq  *queue[applyJob]
-	cutc    chan struct{}
-	current chan struct{} // see Current
+	inbox    *queue[event]
+	appendq  *queue[appendJob]
+	applyq   *queue[applyJob]
+	compactc chan struct{}
+	current  chan struct{} // see Current
 
 	inboxCount, inboxBytes atomic.Int64
 
@@ -62,7 +62,7 @@ type Node struct {
 	// Below: the raft goroutine's.
 	rn        *raft.RawNode
 	lead      Leadership
-	life      leaderLife
+	leading   leaderIncarnation
 	dead      map[uint64]uint64 // by member, which incarnations are dead: up to this one
 	lastIndex uint64            // of the log, counting what is only in memory
 	lastTerm  uint64            // of that entry
@@ -85,9 +85,9 @@ type Node struct {
 	retainChecked clock.Time
 
 	// The append goroutine's.
-	wal   *wal.Log
-	hard  wal.Hard // as of what raft asked to store
-	cutAt int64    // log size at which it is cut next
+	wal       *wal.Log
+	hard      wal.Hard // as of what raft asked to store
+	compactAt int64    // log size at which it is compacted next
 }
 
 // event is something for the raft goroutine; one field is set.
@@ -112,7 +112,7 @@ func Start(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, lock: lock, incarnation: incarnation,
 		inbox: newQueue[event](), appendq: newQueue[appendJob](), applyq: newQueue[applyJob](),
-		cutc: make(chan struct{}, 1), current: make(chan struct{}), sending: map[uint64]uint64{}, joiners: map[uint64]joiner{}, dead: map[uint64]uint64{},
+		compactc: make(chan struct{}, 1), current: make(chan struct{}), sending: map[uint64]uint64{}, joiners: map[uint64]joiner{}, dead: map[uint64]uint64{},
 	}
 	n.stamps.from = map[uint64]stamp{}
 	n.holder = holder{held: map[uint64]held{}, acks: map[uint64]ack{}, sent: map[uint64]clock.Time{}}
@@ -139,7 +139,7 @@ func (n *Node) begin(fresh bool) error {
 	}
 	n.applied.Store(applied)
 	n.logSize.Store(n.wal.Bytes())
-	n.cutAt = n.cfg.SnapshotThresholdBytes
+	n.compactAt = n.cfg.SnapshotThresholdBytes
 	n.members = n.membershipAt(applied)
 	n.rn, err = raft.NewRawNode(&raft.Config{
 		ID: n.cfg.ID, ElectionTick: n.cfg.ElectionTicks, HeartbeatTick: n.cfg.HeartbeatTicks,
@@ -162,7 +162,7 @@ func (n *Node) begin(fresh bool) error {
 	n.wg.Go(func() { n.guard(n.runRaft) })
 	n.wg.Go(func() { n.guard(n.runAppend) })
 	n.wg.Go(func() { n.guard(n.runApply) })
-	n.wg.Go(func() { n.guard(n.runCut) })
+	n.wg.Go(func() { n.guard(n.runCompaction) })
 	return nil
 }
 
@@ -338,15 +338,15 @@ func (n *Node) heardLeader(m message) {
 		n.newPatience() // LeaderIsDead had made it short
 	}
 	n.stamps.set(m.GetFrom(), stamp{m.GetTerm(), m.stamp})
-	n.life = leaderLife{m.GetTerm(), m.life}
-	if m.life <= n.dead[m.GetFrom()] {
+	n.leading = leaderIncarnation{m.GetTerm(), m.incarnation}
+	if m.incarnation <= n.dead[m.GetFrom()] {
 		n.checkLeadership()
 		n.leaveDeadLeader() // it sent this before it ended
 	}
 }
 
-// leaderLife is which incarnation leads in a term.
-type leaderLife struct{ term, incarnation uint64 }
+// leaderIncarnation is which incarnation leads in a term.
+type leaderIncarnation struct{ term, incarnation uint64 }
 
 func (n *Node) tick() {
 	n.rn.Tick()

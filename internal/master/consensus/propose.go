@@ -76,7 +76,7 @@ func (p *proposals) dropped(term, index uint64) {
 	p.next, p.stalled = index, true
 }
 
-// applied gives back the room of places up to index.
+// applied gives back the space of places up to index.
 func (p *proposals) applied(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 )
 
 // A member that receives a checkpoint also needs every entry that is appended during the
-// transfer. If those were cut, it would need another checkpoint, and might never catch up.
+// transfer. If those were compacted, it would need another checkpoint, and might never catch up.
 
 const (
 	// retainMax is how many times its threshold the log may grow for such a member.
@@ -26,7 +26,7 @@ type joiner struct {
 }
 
 // watchJoiners runs at each tick. It follows the members that catch up from a checkpoint, and has
-// the log cut when one of them no longer needs it.
+// the log compacted when one of them no longer needs it.
 func (n *Node) watchJoiners() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -52,7 +52,7 @@ func (n *Node) watchJoiners() {
 	if now := n.cfg.Clock.Now(); len(n.joiners) < before || now.Sub(n.retainChecked) >= retainCheck {
 		n.retainChecked = now
 		if n.logSize.Load() > logGrowthMax*n.cfg.SnapshotThresholdBytes {
-			n.requestCut()
+			n.requestCompaction()
 		}
 	}
 }

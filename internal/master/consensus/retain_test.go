@@ -54,7 +54,7 @@ func newJoining(t *testing.T, scale int) *joining {
 		c.Machine.(*machine).keep = false
 	})
 	j.leader = j.nodes[j.group.leader()]
-	j.load(2*time.Minute, func() bool { return false }) // the start of the log is cut
+	j.load(2*time.Minute, func() bool { return false }) // the start of the log is compacted
 	j.start(2, nil)
 	ok(t, j.leader.AddLearner(within(t), testMember(2)))
 	return j

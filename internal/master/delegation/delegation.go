@@ -164,7 +164,7 @@ func (t *Table) recall(ctx context.Context, st State, ino ashlar.Inode) (left in
 	return left, st.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		_, expired, err := t.sort(tx, ino) // a gateway may have taken a client meanwhile
 		for i := 0; i < len(expired) && err == nil; i++ {
-			err = meta.Tenants(tx).Revoke(ino, expired[i])
+			err = meta.NFSClients(tx).Revoke(ino, expired[i])
 		}
 		return "read delegations revoked", err
 	})
@@ -173,21 +173,21 @@ func (t *Table) recall(ctx context.Context, st State, ino ashlar.Inode) (left in
 // sort passes the delegations of a file to their gateways. It returns how many must be waited for,
 // and those that no client can trust any more.
 func (t *Table) sort(tx meta.Tx, ino ashlar.Inode) (left int, expired []wire.Delegation, err error) {
-	tenants := meta.Tenants(tx)
-	all, err := tenants.Delegations(ino)
+	clients := meta.NFSClients(tx)
+	all, err := clients.Delegations(ino)
 	if err != nil {
 		return 0, nil, err
 	}
 	for _, d := range all {
-		x, err := tenants.Get(d.Tenant)
+		x, err := clients.Get(d.Tenant)
 		if err != nil {
 			return 0, nil, err
 		}
-		_, lapsed, err := tenants.Lapsed(d.Tenant)
+		_, leaseExpired, err := clients.Expiry(d.Tenant)
 		if err != nil {
 			return 0, nil, err
 		}
-		if (x.Host != 0 || !lapsed) && t.post(x, d) {
+		if (x.Host != 0 || !leaseExpired) && t.post(x, d) {
 			left++
 		} else {
 			expired = append(expired, d)

@@ -35,16 +35,16 @@ func (c *stoppedClock) AfterFunc(d time.Duration, f func()) func() bool {
 func TestTheLeaderRevokesADelegationOnlyAfterALeaseWithoutAGateway(t *testing.T) {
 	const ino = ashlar.Inode(key.VolumePartition)<<52 | 7
 	st, c := new(memory), new(stoppedClock)
-	table, tenants := New(c), meta.Tenants(&st.tx)
+	table, clients := New(c), meta.NFSClients(&st.tx)
 	take := func() *wire.Tenant { // by a session that has ended
-		x, err := tenants.Take(99, &wire.TakeTenant{At: "192.0.2.1", Name: "c", Label: "c"})
+		x, err := clients.Take(99, &wire.TakeTenant{At: "192.0.2.1", Name: "c", Label: "c"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return x
 	}
 	id := take().ID
-	if err := tenants.Delegate(id, wire.Note{Key: 4, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}); err != nil {
+	if err := clients.Delegate(id, wire.Note{Key: 4, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}); err != nil {
 		t.Fatal(err)
 	}
 	after := func(d time.Duration) error {
@@ -61,8 +61,8 @@ func TestTheLeaderRevokesADelegationOnlyAfterALeaseWithoutAGateway(t *testing.T)
 	if err := after(RevokeAfter); err != nil || meta.IsDelegated(&st.tx, ino) {
 		t.Fatalf("it was not revoked: %v", err)
 	}
-	_, kept := st.tx.Get(key.Note(id, 4))
-	if n, _ := tenants.CountDelegations(id); n != 0 || !kept || !table.Contended(ino) {
+	_, kept := st.tx.Get(key.NFSEntry(id, 4))
+	if n, _ := clients.CountDelegations(id); n != 0 || !kept || !table.Contended(ino) {
 		t.Error("the next gateway would not find a revoked delegation, or could delegate the file again")
 	}
 }

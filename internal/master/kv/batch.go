@@ -47,7 +47,7 @@ func (b *Batch) Bytes() int { return b.bytes }
 // Ops returns the changes in order; they are the batch's own.
 func (b *Batch) Ops() []Op { return b.ops }
 
-// Reset empties the batch and keeps its room.
+// Reset empties the batch and keeps its space.
 func (b *Batch) Reset() {
 	clear(b.ops)
 	b.ops, b.bytes = b.ops[:0], 0

@@ -373,7 +373,7 @@ func (s *Store) Scan(lo, hi []byte, reverse bool, fn func(k, v []byte) bool) err
 func (s *Store) Applied() uint64 { return s.applied.Load() }
 
 // Flushed makes everything applied before the call durable and returns its
-// index: the log may be cut at and below it.
+// index: the log may be compacted at and below it.
 func (s *Store) Flushed() (uint64, error) {
 	in, err := s.acquire()
 	if err != nil {

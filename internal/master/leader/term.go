@@ -34,13 +34,13 @@ type Term struct {
 
 // Wakeups are the signals with which the core and the features wake each other's tasks.
 type Wakeups struct {
-	Failure   Signal // a session must end immediately: its process has exited, or its key was revoked
-	Placement Signal // a pool, node, disk or replica has changed, or a session has connected, ended or been fenced
-	Planning  Signal // the planner starts a round
-	Planned   Signal // the planner has completed a round; large clusters have fewer rounds
-	Closed    Signal // files were closed
-	Volumes   Signal // a volume was erased, or a quota has changed
-	Cuts      Signal // a truncation was logged, and no request waits for it
+	Failure      Signal // a session must end immediately: its process has exited, or its key was revoked
+	Placement    Signal // a pool, node, disk or replica has changed, or a session has connected, ended or been fenced
+	Planning     Signal // the planner starts a round
+	Planned      Signal // the planner has completed a round; large clusters have fewer rounds
+	Closed       Signal // files were closed
+	Volumes      Signal // a volume was erased, or a quota has changed
+	LayerChanges Signal // a truncation was logged, and no request waits for it
 }
 
 // Events returns the event log of a transaction. by is nil for the cluster's own events.

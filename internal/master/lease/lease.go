@@ -66,7 +66,7 @@ type Table struct {
 	perMax      int
 	max         int // TotalMax
 	moving      map[ashlar.Inode]wire.Moving
-	asked       ashlar.SessionID // who was asked last for some, to make room
+	asked       ashlar.SessionID // who was asked last for some, to make space
 }
 
 // inode is the leases on one inode.
@@ -339,18 +339,18 @@ func (t *Table) ask(h *hold, ino ashlar.Inode, keep wire.LeaseMode) {
 	o.news = make(chan struct{})
 }
 
-// room tells whether a session may have one more lease, and sees to it that
-// there is room for the next. t.mu must be held.
-func (t *Table) room(s ashlar.SessionID) bool {
+// admits tells whether a session may have one more lease, and sees to it that
+// there is space for the next. t.mu must be held.
+func (t *Table) admits(s ashlar.SessionID) bool {
 	if t.total >= t.max-t.max/spare {
-		t.makeRoom()
+		t.evict()
 	}
 	return t.total < t.max && len(t.of(s).inodes) < t.perMax
 }
 
-// makeRoom asks the session that has most leases for some of them, unless one
+// evict asks the session that has most leases for some of them, unless one
 // that was asked has not given most of them yet. t.mu must be held.
-func (t *Table) makeRoom() {
+func (t *Table) evict() {
 	if h := t.sessions[t.asked]; h != nil && len(h.recalls) >= min(giveMax, len(h.inodes)/givePart)/2+1 {
 		return
 	}
@@ -442,7 +442,7 @@ func (t *Table) Grant(s ashlar.SessionID, ino ashlar.Inode, m wire.LeaseMode) wi
 	if m <= have {
 		return have
 	}
-	if have == wire.LeaseNone && !t.room(s) {
+	if have == wire.LeaseNone && !t.admits(s) {
 		return wire.LeaseNone
 	}
 	if len(t.awaited) > 0 { // somebody may hold it
@@ -457,7 +457,7 @@ func (t *Table) Grant(s ashlar.SessionID, ino ashlar.Inode, m wire.LeaseMode) wi
 func (t *Table) Own(s ashlar.SessionID, ino ashlar.Inode) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.room(s) // others give some back if need be; this one is there already
+	t.admits(s) // others give some back if need be; this one is there already
 	t.hold(s, ino, wire.LeaseExclusive)
 }
 

@@ -135,7 +135,7 @@ func appendPath(keys []uint64, d *namespace.Discarded) []uint64 {
 }
 
 // NamesObject reports whether an operation is an S3 write or deletion that Changes tracks by the
-// object's name. Its directory entries are not passed to NotePath, so that gateways can create and
+// object's name. Its directory entries are not passed to RecordPath, so that gateways can create and
 // prune a shared directory without outdating each other's positions.
 func NamesObject(o *wire.Operation) bool {
 	switch o.Body.(type) {
@@ -145,8 +145,8 @@ func NamesObject(o *wire.Operation) bool {
 	return false
 }
 
-// NotePath records that a key was written or deleted, if it can be on the path of an object.
-func (c *Changes) NotePath(k []byte) {
+// RecordPath records that a key was written or deleted, if it can be on the path of an object.
+func (c *Changes) RecordPath(k []byte) {
 	if !namespace.OnPath(k) {
 		return
 	}
@@ -155,8 +155,8 @@ func (c *Changes) NotePath(k []byte) {
 	c.addPath(k, c.position)
 }
 
-// notePruned passes the last change in a removed directory on to its entry, because paths now end there.
-func (c *Changes) notePruned(id operationID, dir namespace.PrunedDirectory) {
+// recordPruned passes the last change in a removed directory on to its entry, because paths now end there.
+func (c *Changes) recordPruned(id operationID, dir namespace.PrunedDirectory) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.addPath(dir.Entry, c.paths.last(id, []uint64{uint64(dir.Inode)}))
@@ -170,8 +170,8 @@ func (c *Changes) addPath(k []byte, at uint64) {
 	}
 }
 
-// Note records that a session has written a key. The leader's own changes have the session 0.
-func (c *Changes) Note(by ashlar.SessionID, k []byte) {
+// Record records that a session has written a key. The leader's own changes have the session 0.
+func (c *Changes) Record(by ashlar.SessionID, k []byte) {
 	if !namespace.Discardable(k) {
 		return
 	}
@@ -180,11 +180,11 @@ func (c *Changes) Note(by ashlar.SessionID, k []byte) {
 	c.written.add(hashKey(k), by, c.position)
 }
 
-// NoteWriter records the end of an exclusive lease, under which a session may have written without a commit.
-func (c *Changes) NoteWriter(by ashlar.SessionID, ino ashlar.Inode) { c.Note(by, key.Inode(ino)) }
+// RecordWriter records the end of an exclusive lease, under which a session may have written without a commit.
+func (c *Changes) RecordWriter(by ashlar.SessionID, ino ashlar.Inode) { c.Record(by, key.Inode(ino)) }
 
-// noteDeletion records a successful S3 deletion, even if the object did not exist.
-func (c *Changes) noteDeletion(by ashlar.SessionID, o namespace.ObjectName) {
+// recordDeletion records a successful S3 deletion, even if the object did not exist.
+func (c *Changes) recordDeletion(by ashlar.SessionID, o namespace.ObjectName) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.deleted.add(hashObject(o), by, c.position)

@@ -17,11 +17,11 @@ func TestAnotherSessionsChangeIsNeverMissed(t *testing.T) {
 	if next.report(); c.since(late, file) || !next.since(late, file) {
 		t.Error("a position must be valid exactly in its own term")
 	}
-	c.NoteWriter(8, 1)
+	c.RecordWriter(8, 1)
 	for n := range ashlar.Inode(3 * generationKeys) {
 		recent := &wire.Operation{Session: 7, If: new(c.report())}
-		c.NoteWriter(7, 1)
-		c.NoteWriter(8, 2+n)
+		c.RecordWriter(7, 1)
+		c.RecordWriter(8, 2+n)
 		if !c.since(late, file) || c.since(recent, file) {
 			t.Fatalf("wrong result after %d unrelated changes", n)
 		}
@@ -37,7 +37,7 @@ func TestAWatchMissesNoForgottenChange(t *testing.T) {
 	file := func(ino ashlar.Inode) *namespace.Discarded { return &namespace.Discarded{Inodes: []ashlar.Inode{ino}} }
 	overflow := func() {
 		for n := range ashlar.Inode(3 * generationKeys) {
-			c.NoteWriter(8, 10+n)
+			c.RecordWriter(8, 10+n)
 		}
 	}
 	o := &wire.Operation{Session: 7, Seq: 1, If: new(c.report())}
@@ -49,7 +49,7 @@ func TestAWatchMissesNoForgottenChange(t *testing.T) {
 	if overflow(); c.since(o, file(1)) || !c.since(o, file(2)) {
 		t.Error("the position must stay valid exactly for the watched file")
 	}
-	c.NoteWriter(8, 1)
+	c.RecordWriter(8, 1)
 	if overflow(); !c.since(o, file(1)) {
 		t.Error("a change of the watched file was missed")
 	}
@@ -60,14 +60,14 @@ func TestAPrunedDirectoryPassesOnAForgottenChange(t *testing.T) {
 	c, entry := &Changes{Term: 1}, key.Dentry(1, "d")
 	overflow := func() {
 		for n := range ashlar.Inode(2 * generationKeys) {
-			c.NotePath(key.Dentry(10+n, "f"))
+			c.RecordPath(key.Dentry(10+n, "f"))
 		}
 	}
 	missing := &namespace.Discarded{Path: [][]byte{entry}}
-	prune := func() { c.notePruned(operationID{8, 1}, namespace.PrunedDirectory{Inode: 2, Entry: entry}) }
+	prune := func() { c.recordPruned(operationID{8, 1}, namespace.PrunedDirectory{Inode: 2, Entry: entry}) }
 	o := &wire.Operation{Session: 7, Seq: 1, If: new(c.report())}
 	c.watch(idOf(o), missing)
-	c.NotePath(key.Dentry(2, "f"))
+	c.RecordPath(key.Dentry(2, "f"))
 	if overflow(); c.since(o, missing) {
 		t.Error("unrelated changes outdated a watched path")
 	}
@@ -78,7 +78,7 @@ func TestAPrunedDirectoryPassesOnAForgottenChange(t *testing.T) {
 	if prune(); c.since(o, missing) {
 		t.Error("pruning outdated a position that is newer than all changes")
 	}
-	c.NotePath(entry)
+	c.RecordPath(entry)
 	if prune(); !c.since(o, missing) {
 		t.Error("pruning hid a newer change of the entry")
 	}

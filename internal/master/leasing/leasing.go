@@ -136,7 +136,7 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 		}
 	}
 	if n := meta.AsNeedLayerChange(err); n != nil {
-		if err := t.BeforeCut(tx, o, n); err != nil {
+		if err := t.BeforeLayerChange(tx, o, n); err != nil {
 			return nil, "", err
 		}
 	}

@@ -21,7 +21,7 @@ import (
 //  1. Each attempt names a version that its client learned before it gave up.
 //  2. The leader reported that version while no other client had an exclusive lease.
 //  3. A client raises the version before its first write under an exclusive lease.
-//  4. The version is compared in the transaction that discards the data or begins the cut.
+//  4. The version is compared in the transaction that discards the data or begins the layer change.
 //
 // The version is replicated and never falls, so delayed messages and leader changes do not matter.
 //
@@ -111,7 +111,7 @@ func (p *Preconditions) Evaluate(tx CheckedTx, env *meta.Env, o *wire.Operation)
 		tx.Rollback()
 		return nil, "", refusal
 	}
-	p.noteResult(o, err)
+	p.recordResult(o, err)
 	return reply, note, err
 }
 
@@ -148,39 +148,39 @@ func (p *Preconditions) admit(tx CheckedTx, o *wire.Operation, current wire.Prec
 	return nil
 }
 
-// noteResult is called for an admitted attempt.
-func (p *Preconditions) noteResult(o *wire.Operation, err error) {
+// recordResult is called for an admitted attempt.
+func (p *Preconditions) recordResult(o *wire.Operation, err error) {
 	if err != nil {
 		return
 	}
 	d := &p.discarded
 	if d.Deletes {
-		p.Changes.noteDeletion(o.Session, d.Object)
+		p.Changes.recordDeletion(o.Session, d.Object)
 	}
 	for _, dir := range d.Pruned {
-		p.Changes.notePruned(idOf(o), dir)
+		p.Changes.recordPruned(idOf(o), dir)
 	}
 	if d.FormerBucket != nil { // an outer bucket gets its files, but has other names for its deleted objects
-		p.Changes.NotePath(d.FormerBucket)
+		p.Changes.RecordPath(d.FormerBucket)
 	}
 }
 
-// LocksObject reports whether the operation that began a cut locks an object. Its position was checked then,
+// LocksObject reports whether the operation that began a layer change locks an object. Its position was checked then,
 // and it changes only the frozen file. The lock therefore takes effect with the end of the freeze (I-13).
 func LocksObject(o *wire.Operation) bool {
 	_, ok := o.Body.(*wire.SetObject)
 	return ok
 }
 
-// EvaluateAfterCut is Tables.Evaluate for the operation that began a cut. It writes nothing if the
+// EvaluateAfterLayerChange is Tables.Evaluate for the operation that began a layer change. It writes nothing if the
 // position has become outdated. The next Evaluate then refuses the attempt.
-func (p *Preconditions) EvaluateAfterCut(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
+func (p *Preconditions) EvaluateAfterLayerChange(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
 	reply, note, outdated, err := p.collect(tx, env, o)
 	if outdated && !LocksObject(o) {
 		tx.Rollback()
 		return nil, "", nil
 	}
-	p.noteResult(o, err)
+	p.recordResult(o, err)
 	return reply, note, err
 }
 

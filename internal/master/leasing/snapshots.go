@@ -14,10 +14,10 @@ import (
 
 // Pause keeps the clients of a volume from getting exclusive leases, while a snapshot or deletion waits for the last ones.
 type Pause struct {
-	all    *pauses
-	volume ashlar.VolumeID
-	ended  chan struct{}
-	cuts   atomic.Bool
+	all         *pauses
+	volume      ashlar.VolumeID
+	ended       chan struct{}
+	truncations atomic.Bool
 }
 
 // pauses has at most one Pause for each volume.
@@ -37,7 +37,7 @@ func (all *pauses) begin(volume ashlar.VolumeID) *Pause {
 }
 
 // StopTruncations also makes new truncations wait. A client may need one to return a lease, so this comes last.
-func (p *Pause) StopTruncations() { p.cuts.Store(true) }
+func (p *Pause) StopTruncations() { p.truncations.Store(true) }
 
 // End lets the waiting operations continue.
 func (p *Pause) End() {
@@ -86,16 +86,16 @@ func (t *Tables) prepareWrite(tx meta.Tx, ino ashlar.Inode) error {
 	return nil
 }
 
-// BeforeCut returns a *Recall if a cut that an operation needs cannot begin yet.
-func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedLayerChange) error {
+// BeforeLayerChange returns a *Recall if a layer change that an operation needs cannot begin yet.
+func (t *Tables) BeforeLayerChange(tx meta.Tx, o *wire.Operation, n *meta.NeedLayerChange) error {
 	if err := CheckChange(tx, o.Body, n.Inode); err != nil {
 		return err
 	}
-	if _, pause := t.limits(tx, n.Inode); pause != nil && pause.cuts.Load() && !n.Freeze && !n.Pending {
+	if _, pause := t.limits(tx, n.Inode); pause != nil && pause.truncations.Load() && !n.Freeze && !n.Pending {
 		return &Recall{Paused: pause.ended}
 	}
 	// The operation's own client learns the new layer of one inode from the reply. What others have
-	// buffered comes before the cut.
+	// buffered comes before the layer change.
 	named := n.Inode
 	if source := cloneSource(o.Body); wire.InSnapshot(source) && key.Live(source) == namespace.SnapshotFile(tx, n.Inode) {
 		named = source
@@ -117,7 +117,7 @@ func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedLayerChang
 	return nil
 }
 
-// BeforeFreezes is BeforeCut for the images of a namespace.NeedFreezes. It recalls the leases on all of them
+// BeforeFreezes is BeforeLayerChange for the images of a namespace.NeedFreezes. It recalls the leases on all of them
 // together, so that no owner gets its lease back while another is waited for.
 func (t *Tables) BeforeFreezes(o *wire.Operation, needs []*meta.NeedLayerChange) error {
 	var inos []ashlar.Inode

@@ -38,7 +38,7 @@ func CheckDelegate(tx Tx, env *Env, m *wire.Delegate) error {
 			return err
 		}
 	}
-	may, err := Tenants(tx).MayDelegate(ino)
+	may, err := NFSClients(tx).MayDelegate(ino)
 	if err == nil && (!may || name.Inode != ino || e.Attr.Type != ashlar.TypeFile || e.Attr.Nlink == 0 || e.Unsettled || lock.IsLocked(tx, ino)) {
 		err = ErrNotDelegable
 	}
@@ -50,14 +50,14 @@ func delegate(tx Tx, env *Env, id ashlar.SessionID, m *wire.Delegate) (wire.Mess
 	if err := CheckDelegate(tx, env, m); err != nil {
 		return nil, "", err
 	}
-	return &wire.Empty{}, fmt.Sprintf("read delegation for tenant %d", uint64(id)), Tenants(tx).Delegate(id, m.Note)
+	return &wire.Empty{}, fmt.Sprintf("read delegation for tenant %d", uint64(id)), NFSClients(tx).Delegate(id, m.Note)
 }
 
 // CountDelegations evaluates wire.CountDelegations.
 func CountDelegations(tx Tx, m *wire.CountDelegations) (_ wire.Message, err error) {
 	r := &wire.DelegationCounts{Counts: make([]uint32, len(m.Tenants))}
 	for i, id := range m.Tenants {
-		if r.Counts[i], err = Tenants(tx).CountDelegations(id); err != nil {
+		if r.Counts[i], err = NFSClients(tx).CountDelegations(id); err != nil {
 			return nil, err
 		}
 	}

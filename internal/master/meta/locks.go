@@ -59,7 +59,7 @@ func RegrantLocks(tx Tx, env *Env) (note string, err error) {
 
 func lockEnv(tx Tx, env *Env) *lock.Env {
 	return &lock.Env{
-		Now: env.Timestamp(), Ahead: env.Ahead, Queue: env.Locks, Lapsed: Tenants(tx).Lapsed,
+		Now: env.Timestamp(), Ahead: env.Ahead, Queue: env.Locks, LeaseExpiry: NFSClients(tx).Expiry,
 		Live: func(s ashlar.SessionID) bool {
 			_, err := session.Live(tx, s)
 			return err == nil
@@ -99,7 +99,7 @@ func evaluateLock(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note 
 			return nil, "", true, err
 		}
 	}
-	reply, note, handled, err = lock.Evaluate(tx, lockEnv(tx, env), &lock.Call{Session: o.Session, Tenant: o.For.ID, Body: o.Body})
+	reply, note, handled, err = lock.Evaluate(tx, lockEnv(tx, env), &lock.Call{Session: o.Session, NFSClient: o.For.ID, Body: o.Body})
 	if !handled || err != nil {
 		return nil, "", handled, err
 	}
@@ -127,12 +127,12 @@ func waits(body wire.Message) bool {
 // clientShown is how much of a session's name is shown, in bytes.
 const clientShown = 256
 
-// clientOf returns the name that a session gave itself, or a tenant's label.
+// clientOf returns the name that a session gave itself, or an NFS client's label.
 func clientOf(tx Tx, id ashlar.SessionID) string {
 	name := ""
 	if s, err := session.Get(tx, id); err == nil && s != nil {
 		name = s.Name
-	} else if x, err := Tenants(tx).Get(id); err == nil {
+	} else if x, err := NFSClients(tx).Get(id); err == nil {
 		name = x.Label
 	}
 	return name[:min(len(name), clientShown)]

@@ -48,7 +48,7 @@ type (
 	Placer = namespace.Placer
 	// Space tells a pool's space.
 	Space = namespace.Space
-	// NeedLayerChange is the error of an operation that waits for a cut (I-10).
+	// NeedLayerChange is the error of an operation that waits for a layer change (I-10).
 	NeedLayerChange = namespace.NeedLayerChange
 )
 
@@ -105,7 +105,7 @@ func (e *Env) Timestamp() int64 { return e.Now - e.Ahead }
 // When err is not nil, tx holds no write but the kept result of a change whose
 // refusal is a result (EEXIST); the caller proposes tx's writes either way. Of
 // an error of kind ashlar.Corrupt it discards them: a record is damaged. A
-// *NeedLayerChange asks for a cut, and a *lock.LapsedHolder for the removal of a tenant; see there.
+// *NeedLayerChange asks for a layer change, and a *lock.ExpiredHolder for the removal of an NFS client; see there.
 func Evaluate(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note string, err error) {
 	s, err := session.Live(tx, o.Session)
 	if err != nil {
@@ -196,7 +196,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	if reply, note, handled, err = document.Evaluate(tx, o.Body); handled {
 		return reply, note, err
 	}
-	if reply, note, handled, err = evaluateTenants(tx, o); handled {
+	if reply, note, handled, err = evaluateNFSClients(tx, o); handled {
 		return reply, note, err
 	}
 	if env.Cluster == nil {

@@ -321,9 +321,9 @@ func TestFreeSpaceAndRecoveriesAreThoseOfTheRightPools(t *testing.T) {
 		t.Errorf("the allowance is %+v, want the smaller one", a)
 	}
 	base := &wire.CheckBase{Inode: root, Snapshot: w.takeSnapshot().ID}
-	w.Check(key.NoteRecovery(w.Tx, poolFast))
+	w.Check(key.RecordRecovery(w.Tx, poolFast))
 	w.Check(snapshot.CheckBase(w.Tx, base))
-	w.Check(key.NoteRecovery(w.Tx, poolSafe))
+	w.Check(key.RecordRecovery(w.Tx, poolSafe))
 	if err := snapshot.CheckBase(w.Tx, base); !errors.Is(err, ashlar.Conflict) {
 		t.Errorf("after a recovery in the directory's pool, the snapshot is still a base: %v", err)
 	}

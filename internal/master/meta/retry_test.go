@@ -95,7 +95,7 @@ func TestResultsBelowTheLowestAreDroppedAndRefused(t *testing.T) {
 		if _, err := w.change(seq, seq, &wire.SetAttr{Inode: w.Root, Valid: wire.SetMtimeNow}); err != nil {
 			t.Fatal(err)
 		}
-		if n := results(); n > session.FloorStep {
+		if n := results(); n > session.LowWaterStep {
 			t.Fatalf("%d results kept of a session that waits for one", n)
 		}
 	}
@@ -142,7 +142,7 @@ func TestOperationsGivenUpDoNotFillTheWindow(t *testing.T) {
 // I-7: a session that is lost changes and reads nothing more.
 func TestLostSessionCannotOperate(t *testing.T) {
 	for name, end := range map[string]func(w *world) error{
-		"lost":   func(w *world) error { _, err := session.Lose(&w.Mem, w.Session, 0); return err },
+		"lost":   func(w *world) error { _, err := session.Expire(&w.Mem, w.Session, 0); return err },
 		"closed": func(w *world) error { return session.Close(&w.Mem, w.Session) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 // truncation or freeze, writes, and a new layer for a rewrite.
 func (r *Run) catchUp(i *namespace.Inode) {
 	ino := i.Attr.Inode
-	if i.LayerChanging && !r.cutIsUnfinished(i, r.layer(i.Object.Layer)) {
-		r.finishCut(i)
+	if i.LayerChanging && !r.changeIsUnfinished(i, r.layer(i.Object.Layer)) {
+		r.finishLayerChange(i)
 		i = r.inode(ino)
 	}
 	l := r.layer(i.Object.Layer)
@@ -44,9 +44,9 @@ func (r *Run) catchUp(i *namespace.Inode) {
 	}
 }
 
-// finishCut ends a truncation or freeze that every replica has made. Repeating a truncation would
+// finishLayerChange ends a truncation or freeze that every replica has made. Repeating a truncation would
 // remove the data that was written after it (I-10).
-func (r *Run) finishCut(i *namespace.Inode) {
+func (r *Run) finishLayerChange(i *namespace.Inode) {
 	_, _, heads, err := namespace.PendingLayerChange(r.Meta, i)
 	if r.check(err); len(heads) == wire.HeadsMax {
 		// The second head belongs to a clone whose name is lost, to a pending copy, or to the snapshots that share the data.

@@ -13,9 +13,9 @@ import (
 	"github.com/ashlarfs/ashlar/report"
 )
 
-// cutIsUnfinished reports whether a truncation or freeze of the metadata has yet to reach an in-sync replica.
+// changeIsUnfinished reports whether a truncation or freeze of the metadata has yet to reach an in-sync replica.
 // The file cannot have changed since, and the leader continues the operation.
-func (r *Run) cutIsUnfinished(i *namespace.Inode, l *layer) bool {
+func (r *Run) changeIsUnfinished(i *namespace.Inode, l *layer) bool {
 	if !i.LayerChanging {
 		return false
 	}
@@ -58,7 +58,7 @@ func (r *Run) report(i *namespace.Inode, size uint64, changes []string) {
 		changes = append(changes, report.ChangeIncomplete)
 	}
 	if len(changes) > 0 {
-		r.noteChange(report.ChangedFile{Inode: uint64(i.Attr.Inode), Changes: changes, OldSize: i.Attr.Size, Size: size})
+		r.recordChange(report.ChangedFile{Inode: uint64(i.Attr.Inode), Changes: changes, OldSize: i.Attr.Size, Size: size})
 	}
 }
 
@@ -130,7 +130,7 @@ func (r *Run) addFile(content namespace.Content, l *layer, chunks []chunk) ashla
 	ino, err := meta.Namespace.AddRecovered(r.Meta, r.Now, pool.Name, f)
 	r.check(err)
 	r.take(content.Object.Layer, ino)
-	r.noteChange(report.ChangedFile{Inode: uint64(ino), Changes: []string{report.ChangeRecovered}, Size: f.Size, Was: f.Origin.Hint})
+	r.recordChange(report.ChangedFile{Inode: uint64(ino), Changes: []string{report.ChangeRecovered}, Size: f.Size, Was: f.Origin.Hint})
 	return ino
 }
 

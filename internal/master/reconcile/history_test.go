@@ -122,7 +122,7 @@ func (h *history) unshare(ino ashlar.Inode) {
 	}
 }
 
-// operate evaluates an operation that may need a cut.
+// operate evaluates an operation that may need a layer change.
 func (h *history) operate(m wire.Message) wire.Message {
 	reply, err := h.try(m, false)
 	if need := h.cutIfNeeded(err); need != nil {

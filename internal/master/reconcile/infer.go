@@ -49,7 +49,7 @@ func (r *Run) postpone(i *namespace.Inode, pass uint64) {
 func (r *Run) matchFile(i *namespace.Inode) {
 	ino, id := i.Attr.Inode, i.Object.Layer
 	l := r.layer(id)
-	if r.cutIsUnfinished(i, l) {
+	if r.changeIsUnfinished(i, l) {
 		r.take(id, ino)
 		return
 	}
@@ -351,7 +351,7 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	// Without its old layer, a written file may have been truncated at any time.
 	t.truncated = t.truncated || !t.complete && t.written != 0 && (!t.frozen || end < c.Size)
 	if t.truncated && !r.images[i.Volume] && !slices.ContainsFunc(c.Object.Layout.AllGroups(), r.unavailable) {
-		c.Size = r.sizeAfterCut(i, l)
+		c.Size = r.sizeAfterChange(i, l)
 	}
 	if end > i.Attr.Size && t.written == 0 {
 		t.written = i.Attr.Mtime
@@ -395,8 +395,8 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	r.report(i, c.Size, changes)
 }
 
-// sizeAfterCut returns the size that the last truncation gave a file, if the metadata knows it, or 0.
-func (r *Run) sizeAfterCut(i *namespace.Inode, top *layer) uint64 {
+// sizeAfterChange returns the size that the last truncation gave a file, if the metadata knows it, or 0.
+func (r *Run) sizeAfterChange(i *namespace.Inode, top *layer) uint64 {
 	if !i.LayerChanging {
 		return 0
 	}

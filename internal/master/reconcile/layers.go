@@ -182,7 +182,7 @@ func (r *Run) AddPeerLayers(g ashlar.PGID, page *wire.LayerPage) error {
 	return r.flush()
 }
 
-// peersAt returns how many of a group's Peers record a generation for a layer with a pending cut.
+// peersAt returns how many of a group's Peers record a generation for a layer with a pending change.
 func (r *Run) peersAt(id ashlar.LayerID, g ashlar.PGID, gen ashlar.Generation) uint64 {
 	n, _, err := key.LoadNumber(r.Scratch, peerTable.key(uint64(id), uint64(g), uint64(gen)))
 	r.check(err)

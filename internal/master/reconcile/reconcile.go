@@ -167,7 +167,7 @@ const (
 	branchTable   table = 'b' // new layer in the stack of a matched file
 	searchedTable table = 's' // layer -> the lowest inode that may find a free top layer over it
 	deferredTable table = 'd' // pass, inode whose top layer is gone
-	peerTable     table = 'p' // layer with a pending cut, group, generation -> the number of peers that record it
+	peerTable     table = 'p' // layer with a pending change, group, generation -> the number of peers that record it
 	reservedTable table = 'r' // head of a pending freeze, whose record can name a pending copy
 	changeTable   table = 'f' // inode -> change
 )
@@ -196,7 +196,7 @@ func (f *Change) Fields(c *wire.Codec) {
 	wire.CodeChangedFile(c, &f.ChangedFile)
 }
 
-func (r *Run) noteChange(f report.ChangedFile) {
+func (r *Run) recordChange(f report.ChangedFile) {
 	for _, kind := range f.Changes {
 		r.counts[kind]++
 	}

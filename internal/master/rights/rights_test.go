@@ -179,7 +179,7 @@ func TestTheOutcomeOfAJournalComesWithGrants(t *testing.T) {
 	w := newWorld(t)
 	h, ring := w.key(wire.Rights{}), trusttest.New(t, nil).Node("n1")
 	w.journal(h, w.reserve(h))
-	session.Lose(w, w.session, 0)
+	session.Expire(w, w.session, 0)
 	m := &wire.Outcome{Session: w.session, Seq: w.seq}
 	reply, _ := session.Outcome(w, m)
 	var r wire.JournalReply

@@ -81,7 +81,7 @@ func (w *world) do(h *wire.Holder, body wire.Message) (wire.Message, error) {
 	if err == nil && (!wire.Changes(body) || len(w.Touched()) > 0) {
 		w.leasing.Grant(w, o, reply)
 	}
-	w.queue.Settle()
+	w.queue.Commit()
 	return reply, err
 }
 

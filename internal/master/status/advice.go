@@ -18,7 +18,7 @@ func (r *builder) lostDiskAdvice(id ashlar.DiskID) string {
 	if user := r.pathUser(d); user != 0 {
 		replace = fmt.Sprintf("disk %d now uses its directory, so leave that mounted; to replace the disk, mount an empty file system at another directory and run: ashlar disk replace %d DIRECTORY", user, id)
 	}
-	if r.v.Seats(id) > 0 {
+	if r.v.Slots(id) > 0 {
 		groups, _ := r.v.Choose(&wire.Explain{Disk: id}) // the disk exists
 		if damaged := r.damagedIfLost(groups, func(other ashlar.DiskID) bool { return other == id }); len(damaged) > 0 {
 			replace = fmt.Sprintf("the disk may have the only intact copy of damaged blocks on disk %d, so do not erase it; %s", damaged[0], replace)

@@ -43,7 +43,7 @@ func (r *builder) isDamaged(id ashlar.DiskID) bool {
 func (r *builder) damagedIfLost(groups []*placement.Group, lost func(ashlar.DiskID) bool) (disks []uint32) {
 	// A disk keeps its former replicas until it can offer them for repairs.
 	keepsReplicas := slices.ContainsFunc(r.v.DiskIDs(), func(id ashlar.DiskID) bool {
-		return lost(id) && (!r.v.Serves(id) || r.v.Seats(id) == 0 && r.Disks[r.v.Disks[id].UUID].Chunks > 0)
+		return lost(id) && (!r.v.Serves(id) || r.v.Slots(id) == 0 && r.Disks[r.v.Disks[id].UUID].Chunks > 0)
 	})
 	intact := func(m ashlar.Member) bool {
 		return m.State == ashlar.InSync && r.v.Serves(m.Disk) && !lost(m.Disk) && !r.isDamaged(m.Disk)

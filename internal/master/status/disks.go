@@ -24,7 +24,7 @@ func (r *builder) diskState(d *placement.Disk, in *Disk) string {
 		return diskOffline
 	case r.whyUnresponsive(d.Node) != "":
 		return nodeSilent
-	case r.v.Draining(d.ID) && r.v.Seats(d.ID)+r.v.Positions(d.ID) == 0:
+	case r.v.Draining(d.ID) && r.v.Slots(d.ID)+r.v.Positions(d.ID) == 0:
 		return diskDrained
 	case r.v.Draining(d.ID):
 		return diskDraining
@@ -38,7 +38,7 @@ func (r *builder) diskStatus(d *placement.Disk) (wire.DiskStatus, Disk) {
 	in, known := r.Disks[d.UUID]
 	st := wire.DiskStatus{
 		ID: uint32(d.ID), Path: d.Path, UUID: fmt.Sprintf("%x", d.UUID[:]), State: r.diskState(d, &in), Error: d.Failed,
-		Labels: d.Labels, Total: in.Total, Free: in.Free, Chunks: in.Chunks, Groups: r.v.Seats(d.ID),
+		Labels: d.Labels, Total: in.Total, Free: in.Free, Chunks: in.Chunks, Groups: r.v.Slots(d.ID),
 		Damaged: in.Damaged, Repaired: in.Repaired, Inherited: in.Inherited, Age: -1,
 		ReplacedBy: uint32(r.ReplacedBy[d.ID]), PathUsedBy: uint32(r.pathUser(d)),
 	}
@@ -91,21 +91,21 @@ func (r *builder) diskList() {
 			r.s.Total += in.Total
 			r.s.Free += in.Free
 		}
-		r.diskRisks(d, &st)
+		r.diskProblems(d, &st)
 		r.s.Disks = append(r.s.Disks, st)
 	}
 }
 
-// diskRisks reports the problems of a disk.
-func (r *builder) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
+// diskProblems reports the problems of a disk.
+func (r *builder) diskProblems(d *placement.Disk, st *wire.DiskStatus) {
 	name := diskName(st)
 	why := fmt.Sprintf("; for details: ashlar why disk %d", d.ID)
 	outOfService := func(kind, what, revive string) {
 		next := r.lostDiskAdvice(d.ID) + why
 		if st.PathUsedBy == 0 {
-			r.risk(ofDisk(kind, st), warning, what, revive+"; "+next)
+			r.problem(ofDisk(kind, st), warning, what, revive+"; "+next)
 		} else { // the disk cannot return where it was, and its error may say to check that directory
-			r.risk(ofDisk(kind, st), warning, name+" is out of service", next)
+			r.problem(ofDisk(kind, st), warning, name+" is out of service", next)
 		}
 	}
 	switch st.State {
@@ -122,11 +122,11 @@ func (r *builder) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 		}
 	case diskFull:
 		if st.Free == 0 { // otherwise it lacks inodes: see diskInodes
-			r.risk(ofDisk(wire.RiskDiskFull, st), degraded, name+" is full", "delete files, or mount another disk and run: ashlar disk add "+st.Node+" DIRECTORY"+why)
+			r.problem(ofDisk(wire.RiskDiskFull, st), degraded, name+" is full", "delete files, or mount another disk and run: ashlar disk add "+st.Node+" DIRECTORY"+why)
 		}
 	case diskDraining:
 		if d.Why != "" {
-			r.risk(ofDisk(wire.RiskDiskDraining, st), warning, fmt.Sprintf("%s is being drained automatically: %s", name, d.Why),
+			r.problem(ofDisk(wire.RiskDiskDraining, st), warning, fmt.Sprintf("%s is being drained automatically: %s", name, d.Why),
 				r.retireAdvice(d, "replace the disk when it is empty")+fmt.Sprintf("; to keep using it: ashlar disk undrain %d%s", d.ID, why))
 		}
 	case diskDrained:
@@ -134,20 +134,20 @@ func (r *builder) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 		if d.Why != "" {
 			text += ", because " + d.Why
 		}
-		r.risk(ofDisk(wire.RiskDiskDrained, st), warning, text, r.drainedAdvice(d, st))
+		r.problem(ofDisk(wire.RiskDiskDrained, st), warning, text, r.drainedAdvice(d, st))
 	}
 	own := st.Damaged - min(st.Repaired, st.Damaged)
 	if lost := min(st.Inherited, own); lost > 0 { // no fault of this disk's
 		own -= lost
-		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
+		r.problem(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
 			r.unreadableAdvice()+why)
 	}
 	if own > 0 && r.Disks[d.UUID].Restoring && r.v.Serves(d.ID) {
 		r.s.Redundant = false
-		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d missing chunk files or damaged blocks", name, own),
+		r.problem(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d missing chunk files or damaged blocks", name, own),
 			"the files are restored automatically, unless repair is paused; stop no other node until `ashlar status --wait` returns"+why)
 	} else if own > 0 {
-		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)
+		r.problem(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)
 	}
 }
 

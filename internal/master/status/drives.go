@@ -21,7 +21,7 @@ func (r *builder) drives() {
 		d := &r.s.Disks[i]
 		d.Drives = r.drivesOf(d)
 		names[fmt.Sprint(d.ID)] = driveNames(d.Drives)
-		r.smartRisk(d)
+		r.smartProblem(d)
 	}
 	for i := range r.s.Problems {
 		if p := &r.s.Problems[i]; slices.Contains(replaceKinds, p.Kind) && names[p.Subject] != "" {
@@ -65,8 +65,8 @@ func driveNames(drives []report.Drive) string {
 	return strings.Join(names, " and ")
 }
 
-// smartRisk reports a disk whose drive predicts its own failure.
-func (r *builder) smartRisk(d *wire.DiskStatus) {
+// smartProblem reports a disk whose drive predicts its own failure.
+func (r *builder) smartProblem(d *wire.DiskStatus) {
 	failing := slices.DeleteFunc(slices.Clone(d.Drives), func(drive report.Drive) bool { return drive.SMART != report.SMARTFailing })
 	if len(failing) == 0 {
 		return
@@ -82,6 +82,6 @@ func (r *builder) smartRisk(d *wire.DiskStatus) {
 	case len(failing) < len(d.Drives):
 		next = "if the drive is part of a redundant array, replace it there; otherwise " + next
 	}
-	r.risk(ofDisk(wire.RiskDiskSMART, d), warning,
+	r.problem(ofDisk(wire.RiskDiskSMART, d), warning,
 		fmt.Sprintf("SMART predicts the failure of drive %s under %s: %s", driveNames(failing), diskName(d), failing[0].SMARTDetail), next)
 }

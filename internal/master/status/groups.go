@@ -23,7 +23,7 @@ type tally struct {
 	paused bool
 	timer  bool     // a node is down, and its repair-after time has not passed
 	awaits []string // nodes and disks whose return would help
-	apart  bool     // somewhere a member is up and its primary does not reach it
+	apart  bool     // somewhere a replica is up and its primary does not reach it
 	shared bool     // somewhere replicas share a failure domain
 }
 
@@ -91,12 +91,12 @@ func (r *builder) groups() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(apart)) {
-		r.risk(ofNode(wire.RiskNodeUnreached, name), warning, fmt.Sprintf("node %s is up, but is unreachable from %s", name, nodesShown(apart[name])),
+		r.problem(ofNode(wire.RiskNodeUnreached, name), warning, fmt.Sprintf("node %s is up, but is unreachable from %s", name, nodesShown(apart[name])),
 			"check the network, firewalls and MTU between these nodes; for details: ashlar why node "+name)
 	}
 	for _, n := range groupNotes {
 		if t := bad[n.state]; t != nil {
-			r.risk(topic{kind: n.kind}, n.severity, fmt.Sprintf("%d of %d placement groups %s", t.groups, len(r.v.Groups), n.what),
+			r.problem(topic{kind: n.kind}, n.severity, fmt.Sprintf("%d of %d placement groups %s", t.groups, len(r.v.Groups), n.what),
 				fmt.Sprintf("%s; for an example: ashlar why pg %d", r.nextFor(n.state, t), t.first))
 		}
 	}
@@ -160,7 +160,7 @@ func (r *builder) awaited(t *tally, g *placement.Group, state string, failing ma
 	}
 }
 
-// downForLessThan reports whether a member of the group is on a node that went down less than d ago.
+// downForLessThan reports whether a replica of the group is on a node that went down less than d ago.
 func (r *builder) downForLessThan(g *placement.Group, d time.Duration) bool {
 	return slices.ContainsFunc(g.Members, func(m ashlar.Member) bool {
 		n := r.v.Nodes[m.Node]

@@ -67,7 +67,7 @@ func (r *builder) nodes() {
 			st.State, st.Silent = nodeDown, time.Duration(r.Now-n.Since).Seconds()
 		}
 		if !n.Up && len(r.Refused[n.Name]) == 0 { // otherwise the node runs, and its disks are the problem
-			r.risk(ofNode(wire.RiskNodeDown, n.Name), warning, fmt.Sprintf("node %s has been down for %s", n.Name, r.ago(n.Since)),
+			r.problem(ofNode(wire.RiskNodeDown, n.Name), warning, fmt.Sprintf("node %s has been down for %s", n.Name, r.ago(n.Since)),
 				fmt.Sprintf("%s; %s; for details: ashlar why node %s", r.downAdvice(n.Name), r.repairOutlook(n), n.Name))
 		}
 		r.s.Nodes = append(r.s.Nodes, st)
@@ -99,7 +99,7 @@ func (r *builder) unresponsiveNode(n *placement.Node, why string) {
 		h := r.Chunkservers[n.ID]
 		r.s.Redundant = r.s.Redundant && !h.Disconnected && !h.NeverRenewed
 	}
-	r.risk(ofNode(wire.RiskNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its replicas may be unreachable", n.Name, why),
+	r.problem(ofNode(wire.RiskNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its replicas may be unreachable", n.Name, why),
 		fmt.Sprintf("the node is marked down if it does not report for %s", r.Dead))
 }
 
@@ -114,7 +114,7 @@ func (r *builder) ago(t int64) string {
 
 // repairOutlook says when the data of a node that is down is re-replicated.
 func (r *builder) repairOutlook(n *placement.Node) string {
-	after, seats := time.Duration(0), 0
+	after, slots := time.Duration(0), 0
 	for _, g := range r.v.GroupsOn(n.ID) {
 		for _, m := range g.Members {
 			if m.Node != n.ID {
@@ -124,22 +124,22 @@ func (r *builder) repairOutlook(n *placement.Node) string {
 			if p != nil && p.Paused {
 				return fmt.Sprintf("its data is not re-replicated, because repair of pool %s is paused", p.Name)
 			}
-			if t := r.Reports.RepairTime(p); seats == 0 || t < after {
+			if t := r.Reports.RepairTime(p); slots == 0 || t < after {
 				after = t
 			}
-			seats++
+			slots++
 		}
 	}
-	if seats == 0 && r.hasShards(n) {
+	if slots == 0 && r.hasShards(n) {
 		return "do not empty its disks, because they hold shards"
 	}
-	if seats == 0 && r.MissedRestore[n.ID] {
+	if slots == 0 && r.MissedRestore[n.ID] {
 		return "do not empty its disks: they were missing when the metadata was restored, and may have newer data than the cluster (see " + MissedRestorePage + ")"
 	}
-	if seats == 0 && r.needsFormerReplicas() {
+	if slots == 0 && r.needsFormerReplicas() {
 		return "do not empty its disks: their former replicas may have the last intact copy of a block"
 	}
-	if seats == 0 {
+	if slots == 0 {
 		return "it holds no data"
 	}
 	if slices.ContainsFunc(r.v.GroupsOn(n.ID), func(g *placement.Group) bool { return r.groupState(g, r.v.Pool(g.Pool), nil) == unavailable }) {

@@ -25,7 +25,7 @@ func (r *builder) refusals() {
 				st := &wire.DiskStatus{ID: uint32(known.ID), Path: d.Path, Node: node}
 				t, name = ofDisk(wire.RiskDiskRefused, st), diskName(st)
 			}
-			r.risk(t, warning, fmt.Sprintf("the masters refuse %s: %s", name, d.Cause), d.Next)
+			r.problem(t, warning, fmt.Sprintf("the masters refuse %s: %s", name, d.Cause), d.Next)
 		}
 	}
 }

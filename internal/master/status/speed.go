@@ -96,8 +96,8 @@ func (s *Speed) age() time.Duration {
 	return s.samples[len(s.samples)-1].at.Sub(s.samples[0].at)
 }
 
-// settled reports whether there is enough history for an estimate.
-func (s *Speed) settled() bool {
+// hasHistory reports whether there is enough history for an estimate.
+func (s *Speed) hasHistory() bool {
 	return len(s.samples) > 1 && s.samples[len(s.samples)-1].at.Sub(s.began) >= speedOver
 }
 
@@ -138,7 +138,7 @@ type repairSource struct {
 func estimateRepair(all []repairSource) (last time.Duration) {
 	rate, settled := 0.0, 0
 	for _, c := range all {
-		if c.speed.settled() {
+		if c.speed.hasHistory() {
 			rate, settled = rate+c.speed.perSec(), settled+1
 		}
 	}
@@ -146,7 +146,7 @@ func estimateRepair(all []repairSource) (last time.Duration) {
 		switch {
 		case c.left == 0:
 			last = max(last, c.end)
-		case c.speed.settled():
+		case c.speed.hasHistory():
 			last = max(last, c.speed.until(c.left)+c.end)
 		case rate > 0: // it has no history yet, so assume the average speed
 			last = max(last, seconds(float64(c.left)/rate*float64(settled))+c.end)

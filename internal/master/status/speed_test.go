@@ -18,8 +18,8 @@ func TestSpeedFollowsACounter(t *testing.T) {
 	}
 	want := func(what string, speed float64, settled bool) {
 		t.Helper()
-		if got := s.perSec(); got < speed*0.9 || got > speed*1.1 || s.settled() != settled {
-			t.Errorf("%s: %.0f a second, settled %v, want about %.0f, %v", what, got, s.settled(), speed, settled)
+		if got := s.perSec(); got < speed*0.9 || got > speed*1.1 || s.hasHistory() != settled {
+			t.Errorf("%s: %.0f a second, settled %v, want about %.0f, %v", what, got, s.hasHistory(), speed, settled)
 		}
 	}
 	step(5, 0)

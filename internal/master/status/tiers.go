@@ -28,21 +28,21 @@ func (r *builder) tiers() {
 		if h.PausedGroups > 0 && (h.Pause != wire.TierGroupDegraded || !groupsRedundant && h.BacklogBytes > 0) {
 			r.tierPaused(&h)
 		} else if len(h.Awaited) > 0 {
-			r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
+			r.problem(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("the removal of the cold tier of pool %s is waiting for %s, which may still have shards", h.Pool.Name, r.absentNames(h.Awaited)),
 				fmt.Sprintf("bring the disks back, or remove each disk that is permanently lost, as in: ashlar disk remove %d --force", h.Awaited[0]))
 		} else if h.AwaitsForget {
-			r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
+			r.problem(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("the removal of the cold tier of pool %s is waiting, because the tier has shards of lost placement groups", h.Pool.Name),
 				"`ashlar inspect rebuild` can recover data from these shards; to delete them, run `ashlar lost forget` with --force for each loss that `ashlar lost history` lists")
 		}
 		if n := len(h.Retaining); n > 0 {
-			r.risk(topic{kind: wire.RiskTierRetaining, subject: h.Pool.Name}, warning,
+			r.problem(topic{kind: wire.RiskTierRetaining, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("%d placement groups of pool %s free no space in the cold tier, because an offline replica may need their stripes", n, h.Pool.Name),
 				fmt.Sprintf("the space is freed when their replicas are in sync again, or have been replaced; for an example: ashlar why pg %d", h.Retaining[0]))
 		}
 		if h.State == "unconfigured" {
-			r.risk(topic{kind: wire.RiskTierUnconfigured, subject: h.Pool.Name}, warning,
+			r.problem(topic{kind: wire.RiskTierUnconfigured, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("pool %s has shards, but no settings for its cold tier: no new data is encoded", h.Pool.Name),
 				fmt.Sprintf("to continue encoding, add your earlier labels and other settings to: ashlar tier set %[1]s --code %s; to return the data to the replicas: ashlar tier off %[1]s", h.Pool.Name, h.Code))
 		}
@@ -53,7 +53,7 @@ func (r *builder) tiers() {
 func (r *builder) shardSets(h *tiering.Health) {
 	add := func(kind, severity, what, next string) {
 		r.s.Redundant = false
-		r.risk(topic{kind: kind, subject: h.Pool.Name}, severity, what, next)
+		r.problem(topic{kind: kind, subject: h.Pool.Name}, severity, what, next)
 	}
 	some := func(t tiering.Trouble) string {
 		all := h.Sets.Open + h.Sets.Closed + h.Sets.Rebuilding + h.Sets.Degraded + h.Sets.Unavailable
@@ -149,7 +149,7 @@ func (r *builder) tierPaused(h *tiering.Health) {
 		space := report.Capacity{Free: c.ReplicaFree, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
 		what += fmt.Sprintf("; new data stays on the replicas, which have %s free (%s)", config.FormatSize(space.Free), space.Outlook())
 	}
-	r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning, what, r.pauseAdvice(h))
+	r.problem(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning, what, r.pauseAdvice(h))
 }
 
 func (r *builder) pauseAdvice(h *tiering.Health) string {

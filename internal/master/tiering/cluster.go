@@ -128,8 +128,8 @@ func (c *Cluster) awaited() bool {
 	return false
 }
 
-// settled reports whether the records name every disk that has shards.
-func (c *Cluster) settled() bool {
+// knowsAllHolders reports whether the records name every disk that has shards.
+func (c *Cluster) knowsAllHolders() bool {
 	for id := range c.v.Disks {
 		if !c.v.Serves(id) && !c.reports.recorded[id] {
 			return false
@@ -152,5 +152,5 @@ func (c *Cluster) space(id ashlar.DiskID) (size, free uint64, ok bool) {
 // replicas, because encoding then frees more than it takes from the reserve.
 func (c *Cluster) takesShards(p *pool, id ashlar.DiskID) bool {
 	_, free, ok := c.space(id)
-	return ok && c.v.Stores(p.Pool, id) && (free > 0 || c.v.Stores(p.replicas, id) && c.v.Seats(id) > 0)
+	return ok && c.v.Stores(p.Pool, id) && (free > 0 || c.v.Stores(p.replicas, id) && c.v.Slots(id) > 0)
 }

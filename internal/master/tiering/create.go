@@ -66,7 +66,7 @@ func (c *creation) measure() int {
 		size, _, known := c.space(id)
 		switch {
 		case !c.v.Stores(c.pool.Pool, id):
-		case !known || !c.since(c.v.Disks[id].Added, placement.SettleTime):
+		case !known || !c.since(c.v.Disks[id].Added, placement.QuietTime):
 			return 0
 		case c.takesShards(c.pool, id):
 			if c.disks = append(c.disks, id); smallest == 0 || size < smallest {

@@ -63,7 +63,7 @@ func (pl *Planner) Plan(c *Cluster) *Plan {
 	if balance {
 		pl.balanced = c.f.Now
 	}
-	settled := len(c.pools) > 0 && c.settled()
+	settled := len(c.pools) > 0 && c.knowsAllHolders()
 	for _, p := range c.sortedPools() {
 		done, before := p.tier != nil && c.progress(p).unfinished == 0, len(r.plan.sets)
 		if done && (p.tier.Flush || p.tier.Removing && len(p.sets) == 0) {
@@ -140,14 +140,14 @@ func (r *round) update(p *pool, old *placement.ShardSet, settled, recalled bool)
 	}
 	r.followReleases(s)
 	r.repair(p, s)
-	if r.noteUnrepaired(old) || stale || s.Closed != old.Closed || s.Unsettled != old.Unsettled || !slices.Equal(s.Holders, old.Holders) {
+	if r.recordUnrepaired(old) || stale || s.Closed != old.Closed || s.Unsettled != old.Unsettled || !slices.Equal(s.Holders, old.Holders) {
 		r.save(old, s)
 	}
 }
 
-// noteUnrepaired reports whether a member has given up the rebuild of further shards. A new epoch then makes the
+// recordUnrepaired reports whether a member has given up the rebuild of further shards. A new epoch then makes the
 // primaries audit their stripes, which replaces the broken ones or reports the loss.
-func (r *round) noteUnrepaired(s *placement.ShardSet) (more bool) {
+func (r *round) recordUnrepaired(s *placement.ShardSet) (more bool) {
 	for _, h := range s.Holders {
 		held, ok := r.holding(s, h)
 		if !ok || held.MissingBytes > 0 {

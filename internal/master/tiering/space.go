@@ -87,7 +87,7 @@ func (c *Cluster) checkFlushSpace(op string, p *pool) error {
 			}
 		}
 	}
-	servesOnlyOthers := func(id ashlar.DiskID) bool { _, own := freed[id]; return !own && c.v.Seats(id) > 0 }
+	servesOnlyOthers := func(id ashlar.DiskID) bool { _, own := freed[id]; return !own && c.v.Slots(id) > 0 }
 	if _, free, partial := c.v.ColdSpace(c.v.Freeing(c.f, freed, servesOnlyOthers), p.Pool, p.tier.Code); data > free && !partial {
 		return refuse(op, ashlar.NoSpace, p.Name, "the flush would encode %s of data, but the tier's disks have space for only %s; delete data or add disks first",
 			config.FormatSize(data), config.FormatSize(free))

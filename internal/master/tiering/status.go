@@ -66,7 +66,7 @@ type Trouble struct {
 	Waiting bool
 }
 
-func (c *Cluster) note(t *Trouble, p *pool, s *placement.ShardSet) {
+func (c *Cluster) recordTrouble(t *Trouble, p *pool, s *placement.ShardSet) {
 	t.Sets++
 	for _, h := range s.Holders {
 		if c.exists(h.Disk) && !c.v.Serves(h.Disk) && !slices.Contains(t.Absent, h.Disk) {
@@ -182,9 +182,9 @@ func (c *Cluster) describeSets(p *pool, h *Health) {
 func (c *Cluster) describeRisks(p *pool, s *placement.ShardSet, state state, h *Health) {
 	switch spare := c.redundancy(s, nil).reachable - int(s.Code.Data); {
 	case state == stateUnavailable:
-		c.note(&h.Unavailable, p, s)
+		c.recordTrouble(&h.Unavailable, p, s)
 	case spare < int(s.Code.Parity):
-		if c.note(&h.Degraded, p, s); spare <= 0 {
+		if c.recordTrouble(&h.Degraded, p, s); spare <= 0 {
 			h.LastShards++
 		}
 		if spare < 0 {
@@ -192,7 +192,7 @@ func (c *Cluster) describeRisks(p *pool, s *placement.ShardSet, state state, h *
 		}
 	}
 	if len(c.crowded(p, s.Code, keepers(s))) > 0 {
-		c.note(&h.Unsafe, p, s)
+		c.recordTrouble(&h.Unsafe, p, s)
 	}
 	h.Unchecked = h.Unchecked || c.isUnchecked(s)
 }

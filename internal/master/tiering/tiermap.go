@@ -21,7 +21,7 @@ const (
 
 // Map returns the chunkservers' view of the tiers. forgotten becomes wire.TierMap.Forgotten.
 func (c *Cluster) Map(forgotten []ashlar.PGID, scrub placement.ScrubSettings) *wire.TierMap {
-	m := &wire.TierMap{Settled: c.settled(), Forgotten: forgotten, ScrubBandwidth: scrub.Bandwidth}
+	m := &wire.TierMap{Settled: c.knowsAllHolders(), Forgotten: forgotten, ScrubBandwidth: scrub.Bandwidth}
 	if !scrub.Paused {
 		m.ScrubEveryMs = uint64(scrub.Every.Milliseconds())
 	}

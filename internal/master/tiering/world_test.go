@@ -72,7 +72,7 @@ func newWorld(t *testing.T, seed uint64, nodes, disksPerNode int) *world {
 		w.addNode(disksPerNode)
 	}
 	members := []ashlar.Member{{Disk: 1, Node: 1, State: ashlar.InSync}}
-	w.put(key.Group(1), &placement.Group{Group: ashlar.Group{ID: 1, Pool: testPool, Members: members}, Seats: make([]placement.Seat, 1)})
+	w.put(key.Group(1), &placement.Group{Group: ashlar.Group{ID: 1, Pool: testPool, Members: members}, Slots: make([]placement.Slot, 1)})
 	w.newTerm()
 	return w
 }

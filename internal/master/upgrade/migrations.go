@@ -32,7 +32,7 @@ var migrations = []migration{
 	{"rebuild the index of large S3 directories", key.VolumePartition, key.KindSummarized, bucket.RebuildSummaries},
 	// A leader before 0.6.0 granted locks without deleting these records, so they prove nothing (L-6).
 	{"delete the records of expired locks", key.VolumePartition, key.KindExpiredLock, deleteRecord},
-	{"delete stale records of expired NFS leases", 0, key.KindLapse, tenant.DropStaleLapse},
+	{"delete stale records of expired NFS leases", 0, key.KindLeaseExpiry, tenant.DropStaleExpiry},
 	{"delete stale NFS delegations", key.VolumePartition, key.KindDelegations, tenant.DropStaleDelegations},
 	{"delete the obsolete record lock-terms", 0, key.KindLockTerms, deleteRecord},
 	{"delete the obsolete record summary-terms", 0, key.KindSummaryTerms, deleteRecord},

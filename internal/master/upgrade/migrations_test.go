@@ -97,18 +97,18 @@ func TestMigrationDeletesOnlyStaleLapses(t *testing.T) {
 		must(t, err)
 		switch turn := x.Turn; n % 3 {
 		case 0:
-			must(t, table.Lapse(turn, 5))
+			must(t, table.ExpireLease(turn, 5))
 			valid = append(valid, wire.Lapse{Turn: turn, Since: 5})
 		case 1: // another gateway has taken it since
 			turn.Number--
-			must(t, table.Lapse(turn, 5))
+			must(t, table.ExpireLease(turn, 5))
 		case 2:
 			table.Forget(x)
-			must(t, table.Lapse(turn, 5))
+			must(t, table.ExpireLease(turn, 5))
 		}
 	}
 	migrate(t, tx)
-	if got, err := table.Lapses(0, 2*batchRecords); err != nil || !slices.Equal(got, valid) {
+	if got, err := table.Expiries(0, 2*batchRecords); err != nil || !slices.Equal(got, valid) {
 		t.Errorf("%d lapses are left, want %d: %v", len(got), len(valid), err)
 	}
 }
@@ -119,7 +119,7 @@ func TestMigrationDeletesOnlyDelegationsWithoutANote(t *testing.T) {
 	note := wire.Note{Key: 4, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}
 	must(t, table.Delegate(1, note))
 	must(t, table.Delegate(2, note))
-	tx.Delete(key.Note(1, note.Key))
+	tx.Delete(key.NFSEntry(1, note.Key))
 	migrate(t, tx)
 	if got, err := table.Delegations(ino); err != nil || !slices.Equal(got, []wire.Delegation{{Tenant: 2, Key: note.Key}}) {
 		t.Errorf("got %v, %v", got, err)
@@ -142,9 +142,9 @@ func TestADamagedRecordDoesNotStopTheMigrations(t *testing.T) {
 	tx := new(metatest.Mem)
 	key.StoreMark(tx, key.Cluster())
 	key.StoreNumber(tx, key.Capability(), uint64(wire.BaseCapability))
-	tx.Set(key.Lapse(1), []byte("damaged"))
+	tx.Set(key.LeaseExpiry(1), []byte("damaged"))
 	migrate(t, tx)
-	if pending, err := Pending(tx); pending || err != nil || !exists(tx, key.Lapse(1)) {
+	if pending, err := Pending(tx); pending || err != nil || !exists(tx, key.LeaseExpiry(1)) {
 		t.Errorf("a migration is pending, or has deleted the record: %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-// Package wanted brings sessions that wait for a tenant together with its host. It is the leader's memory: after
+// Package wanted brings sessions that wait for an NFS client together with its host. It is the leader's memory: after
 // a change of leader both ask again.
 package wanted
 
@@ -24,7 +24,7 @@ type want struct {
 	over chan struct{} // buffered 1
 }
 
-// Await returns a tenant, which find reads from the state, when no session other than by is its host, or as it is
+// Await returns an NFS client, which find reads from the state, when no session other than by is its host, or as it is
 // when ctx ends.
 func (t *Table) Await(ctx context.Context, by ashlar.SessionID, find func() (wire.Message, error)) (wire.Message, error) {
 	var w *want
@@ -65,7 +65,7 @@ func (t *Table) replace(old, w *want) *want {
 	return w
 }
 
-// Left is told when the state says that a host has left a tenant, or with 0 all of them.
+// Left is told when the state says that a host has left an NFS client, or with 0 all of them.
 func (t *Table) Left(host, tenant ashlar.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -79,7 +79,7 @@ func (t *Table) Left(host, tenant ashlar.SessionID) {
 	}
 }
 
-// Watch returns which tenants of a host are wanted, when it does not know of some or ctx ends.
+// Watch returns which NFS clients of a host are wanted, when it does not know of some or ctx ends.
 func (t *Table) Watch(ctx context.Context, host ashlar.SessionID, known []wire.Turn) *wire.Wanted {
 	for {
 		r, news := t.of(host)

@@ -16,13 +16,13 @@ const mirrorSuffix = ".mirror"
 // Open returns the ring of a node, with what its file has if that is there. The mirror replaces
 // a damaged or older file. The mirror does not replace
 // a missing file: an administrator removes the file to discard the certificate.
-func Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.Ring, error) {
+func Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.KeyRing, error) {
 	return Machine{}.Open(file, cluster, name, secret)
 }
 
 // Open is the function [Open] on the machine m.
-func (m Machine) Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.Ring, error) {
-	ring := trust.NewRing(secret, nil)
+func (m Machine) Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.KeyRing, error) {
+	ring := trust.NewKeyRing(secret, nil)
 	s, err := m.readFile(file, cluster)
 	if errors.Is(err, fs.ErrNotExist) {
 		return ring, nil

@@ -32,7 +32,7 @@ const electionWait = 4 * time.Second
 // them for the second, and no time of day ends them.
 type inviter struct {
 	node   *config.Serve
-	ring   *trust.Ring
+	ring   *trust.KeyRing
 	leader Leader
 	conn   *admin.Conn
 	report func(context.Context, wire.Event)

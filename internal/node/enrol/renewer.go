@@ -35,7 +35,7 @@ type RenewerConfig struct {
 	SecretFile string
 	// KeepSecret keeps the masters from retiring the secret automatically.
 	KeepSecret bool
-	Ring       *trust.Ring
+	Ring       *trust.KeyRing
 	Leader     Leader
 	// Hosts returns the names and addresses that the certificate is to have.
 	Hosts  func(context.Context) ([]string, error)

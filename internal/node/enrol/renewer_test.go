@@ -52,7 +52,7 @@ func TestANodeThatRunsForYearsRenewsItsCertificateInTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, ring := &leader{authority: authority}, trust.NewRing(nil, nil)
+		l, ring := &leader{authority: authority}, trust.NewKeyRing(nil, nil)
 		k := NewRenewer(RenewerConfig{
 			File: file, Ring: ring, Leader: l, Logger: slog.New(slog.DiscardHandler),
 			Hosts: func(context.Context) ([]string, error) { return []string{"n1"}, nil },

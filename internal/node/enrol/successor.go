@@ -17,7 +17,7 @@ import (
 const leaderWait = rpc.HandshakeTimeout / 2
 
 // ServePredecessors has a node's server give certificates to the imported keys of the cluster's predecessors.
-func ServePredecessors(s *rpc.Server, node *config.Serve, ring *trust.Ring, leader Leader, docs ashlar.DocumentReader) {
+func ServePredecessors(s *rpc.Server, node *config.Serve, ring *trust.KeyRing, leader Leader, docs ashlar.DocumentReader) {
 	ring.AcceptPredecessors(func(authority wire.KeyID) ([]byte, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), leaderWait)
 		defer cancel()
@@ -50,7 +50,7 @@ func recertify(ctx context.Context, leader Leader, peer *wire.Holder, publicKey 
 }
 
 // IdentifyPredecessorKey returns the rights that this cluster has recorded for the client certificate of a
-// predecessor. The caller must check the result with [trust.Ring.Admits], because the key may be revoked.
+// predecessor. The caller must check the result with [trust.KeyRing.Admits], because the key may be revoked.
 func IdentifyPredecessorKey(certificate, secret []byte, leader Leader, docs ashlar.DocumentReader) (wire.Holder, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), leaderWait)
 	defer cancel()

@@ -33,16 +33,16 @@ func TestOnlyARecordedClientKeyOfAPredecessorIsIdentified(t *testing.T) {
 	}
 	imported, node, foreign := old.Key("web", wire.Rights{Admin: true}), old.Node("n1"), trusttest.New(t, nil).Key("web", wire.Rights{})
 	var keys keyList
-	for _, r := range []*trust.Ring{imported, node, foreign} {
+	for _, r := range []*trust.KeyRing{imported, node, foreign} {
 		keys = append(keys, wire.Key{Holder: wire.Holder{Kind: wire.HolderKey, ID: r.Credential().Holder.ID, Name: "web", Rights: wire.Rights{ReadOnly: true}}})
 	}
-	identify := func(r *trust.Ring) (wire.Holder, error) {
+	identify := func(r *trust.KeyRing) (wire.Holder, error) {
 		return IdentifyPredecessorKey(r.Certificate().Certificate[0], secret, keys, docs)
 	}
 	if h, err := identify(imported); err != nil || h.ID != keys[0].Holder.ID || h.Admin || !h.ReadOnly {
 		t.Errorf("the imported key is %+v: %v", h, err)
 	}
-	for name, r := range map[string]*trust.Ring{"a node": node, "another CA's key": foreign, "an unrecorded key": old.Key("late", wire.Rights{})} {
+	for name, r := range map[string]*trust.KeyRing{"a node": node, "another CA's key": foreign, "an unrecorded key": old.Key("late", wire.Rights{})} {
 		if _, err := identify(r); !errors.Is(err, ashlar.Auth) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -28,7 +28,7 @@ type Caller struct {
 	Cluster ashlar.ClusterID
 	Masters []string
 	Secret  []byte
-	Ring    *trust.Ring
+	Ring    *trust.KeyRing
 	Name    string // of the session; HOST:PID by default
 	Command string // for the event log; the name of the program by default
 	// OnMasters receives the list of masters, as masterconn.Leader.NotifyMasters describes. It may be nil.

@@ -61,7 +61,7 @@ func (s *Server) Peers() []*Peer {
 	return slices.DeleteFunc(peers, func(p *Peer) bool { return p.Holder.Kind == wire.HolderSecret && certified[p.Incarnation] })
 }
 
-// review holds a connection to what the ring says now.
+// review holds a connection to what the key ring says now.
 func (c *ServerConn) review() {
 	if err := c.server.id.Ring.Admits(&c.peer.Holder, c.peer.Addr); err != nil {
 		c.close(err) // it is told why when it dials again

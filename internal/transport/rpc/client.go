@@ -72,7 +72,7 @@ func NewClient(id Identity, o ClientOptions) *Client {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
 	}
-	c := &Client{id: id.withRing(), o: o, log: socket.NewLog(o.Logger), targets: map[string]*target{}, locals: map[localKey]*ServerConn{}}
+	c := &Client{id: id.withKeyRing(), o: o, log: socket.NewLog(o.Logger), targets: map[string]*target{}, locals: map[localKey]*ServerConn{}}
 	c.callPool.New = func() any { return &call{done: make(chan error, 1)} }
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.tasks.Go(c.watch)

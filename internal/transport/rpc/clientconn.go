@@ -82,7 +82,7 @@ func (c *clientConn) start(onEnd func()) {
 // close fails every call waiting.
 func (c *clientConn) close(err error) { c.closeIf(err, func() bool { return true }) }
 
-// review closes the connection if the ring does not admit its server any more.
+// review closes the connection if the key ring does not admit its server any more.
 func (c *clientConn) review() {
 	if err := admits(c.client.id.Ring, c.peer); err != nil {
 		c.close(err)

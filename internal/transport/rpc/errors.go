@@ -46,10 +46,10 @@ func errorMessage(err error) *wire.ErrorMessage {
 	} else if k, ok := err.(ashlar.Kind); !ok || k == ashlar.Other { //nolint:errorlint // a bare kind says all
 		m.Detail = err.Error()
 	}
-	m.Op = cut(m.Op, 4096)
-	m.Subject = cut(m.Subject, 4096+ashlar.PathMax)
-	m.Detail = cut(m.Detail, 4*4096)
-	m.Leader = cut(m.Leader, 4096)
+	m.Op = truncate(m.Op, 4096)
+	m.Subject = truncate(m.Subject, 4096+ashlar.PathMax)
+	m.Detail = truncate(m.Detail, 4*4096)
+	m.Leader = truncate(m.Leader, 4096)
 	return m
 }
 
@@ -75,7 +75,7 @@ func hungUp(err error) bool {
 	return errors.Is(cutShort(err), errCutShort) || socket.Reset(err)
 }
 
-func cut(s string, n int) string {
+func truncate(s string, n int) string {
 	if len(s) > n {
 		return strings.ToValidUTF8(s[:n], "")
 	}

@@ -60,7 +60,7 @@ func connect(l *link, id *Identity, k class) (*Peer, error) {
 	if err := admits(id.Ring, &Peer{Holder: h}); err != nil {
 		return nil, refuse(l, err)
 	}
-	greeting := wire.Greeting{Hello: id.hello(), Command: cut(id.Command, wire.CommandLineMax), Records: k.bulk()}
+	greeting := wire.Greeting{Hello: id.hello(), Command: truncate(id.Command, wire.CommandLineMax), Records: k.bulk()}
 	if err := sendHandshake(l, nil, &greeting); err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func connect(l *link, id *Identity, k class) (*Peer, error) {
 	return l.server(&welcome.Reply, h), l.establish(t, p, true)
 }
 
-// accept does the accepting side's handshake. enter is asked last whether there is room.
+// accept does the accepting side's handshake. enter is asked last whether there is capacity.
 // A connection without TLS gets no peer: accept returns its death notice, or refuses it.
 func accept(l *link, id *Identity, enter func(*Peer) error) (*Peer, *wire.DeathNotice, error) {
 	if err := l.conn.SetDeadline(time.Now().Add(HandshakeTimeout)); err != nil {

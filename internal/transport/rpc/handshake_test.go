@@ -59,7 +59,7 @@ func TestAHandshakeIsRefusedWithAReasonOnBothSides(t *testing.T) {
 			f, refused := refusals(t)
 			id := testID
 			c.change(&id)
-			if _, err := connect(dialLink(t, f.addr), new(id.withRing()), classControl); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
+			if _, err := connect(dialLink(t, f.addr), new(id.withKeyRing()), classControl); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("client: %v", err)
 			}
 			waitFor(t, func() bool { return refused() != nil })
@@ -78,7 +78,7 @@ func TestPeersOfThePreviousReleaseAreServed(t *testing.T) {
 	for _, role := range []wire.Role{wire.RoleClient, wire.RoleNode} {
 		id := testID
 		id.Role, id.Build = role, &previousBuild
-		if server, err := connect(dialLink(t, f.addr), new(id.withRing()), classControl); err != nil || server.Build != wire.ThisBuild() {
+		if server, err := connect(dialLink(t, f.addr), new(id.withKeyRing()), classControl); err != nil || server.Build != wire.ThisBuild() {
 			t.Errorf("role %d: got the server %+v, %v", role, server, err)
 		}
 	}
@@ -160,7 +160,7 @@ func TestAVersionThatNobodySpeaksIsRefused(t *testing.T) {
 }
 
 func TestNoSecretIsNotASecret(t *testing.T) {
-	nothing := Identity{Role: wire.RoleClient}.withRing()
+	nothing := Identity{Role: wire.RoleClient}.withKeyRing()
 	f := &fixture{srv: NewServer(nothing, ServerOptions{})}
 	f.listen(t, "127.0.0.1:0")
 	defer f.srv.Close()
@@ -304,7 +304,7 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(append([]byte(wire.Preface), must(newFrame(header{}, &wire.DeathNotice{Process: 1})).head...))
 	f.Add(reply.head)
 	f.Add(no.head)
-	id := testID.withRing()
+	id := testID.withKeyRing()
 	var first, second bytes.Buffer // flights of TLS
 	_, _ = connect(newLink(recorded{feed{r: &second}, &first}), &id, classData)
 	f.Add(bytes.Clone(first.Bytes()))

@@ -23,7 +23,7 @@ const (
 )
 
 // side is one of the two things that are counted. They are apart because a request that is
-// kept needs room for its answer in order to go.
+// kept needs capacity for its answer in order to go.
 type side int
 
 const (
@@ -59,7 +59,7 @@ type share struct {
 	closed  bool
 }
 
-// newLedger returns the ledger of a server that has room for so many connections.
+// newLedger returns the ledger of a server that has capacity for so many connections.
 func newLedger(conns int) *ledger {
 	l := &ledger{
 		byKey:  map[wire.KeyID]*account{},
@@ -107,11 +107,11 @@ func (t *share) close() {
 	t.ledger.mu.Lock()
 	defer t.ledger.mu.Unlock()
 	t.closed = true
-	t.settle()
+	t.released()
 }
 
-// settle follows whatever makes room. ledger.mu must be held.
-func (t *share) settle() {
+// released must follow every release of capacity. ledger.mu must be held.
+func (t *share) released() {
 	t.ledger.room.Broadcast()
 	if !t.closed || t.account == nil || t.bytes != [sides]int{} {
 		return
@@ -125,18 +125,18 @@ func (t *share) settle() {
 	t.account = nil
 }
 
-// urge is what take does when there is no room.
-type urge int
+// overflowPolicy is what take does when there is no capacity.
+type overflowPolicy int
 
 const (
-	decline  urge = iota
-	await         // and takes them, also if it is the connection that ends
-	overdraw      // up to twice the limit
+	decline  overflowPolicy = iota
+	await                   // and takes them, also if it is the connection that ends
+	overdraw                // up to twice the limit
 )
 
 // take counts n bytes, and tells whether it has. An account takes any number while it is not
 // full, so that small ones do not pass large ones for ever.
-func (t *share) take(s side, n int, u urge) bool {
+func (t *share) take(s side, n int, u overflowPolicy) bool {
 	if t == nil {
 		return true
 	}
@@ -155,7 +155,7 @@ func (t *share) take(s side, n int, u urge) bool {
 	return true
 }
 
-func (t *share) full(s side, u urge) bool {
+func (t *share) full(s side, u overflowPolicy) bool {
 	for a := t.account; a != nil; a = a.within {
 		if a.bytes[s] >= 2*a.bytesMax || a.bytes[s] >= a.bytesMax && u != overdraw {
 			return true
@@ -182,11 +182,11 @@ func (t *share) give(bytes [sides]int) {
 	for s := range sides {
 		t.add(s, -bytes[s])
 	}
-	t.settle()
+	t.released()
 }
 
 // charge is share.take for bytes that are kept until the request is over.
-func (r *Request) charge(s side, n int, u urge) bool {
+func (r *Request) charge(s side, n int, u overflowPolicy) bool {
 	ok := r.Conn.share.take(s, n, u)
 	if ok {
 		r.charged[s] += n

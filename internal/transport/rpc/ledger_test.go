@@ -93,7 +93,7 @@ func TestKeysLeaveConnectionsForOthers(t *testing.T) {
 func TestHandshakesThatAreNotEndedKeepNobodyOut(t *testing.T) {
 	s := newSite(t, ServerOptions{HalfOpenMax: 4})
 	var hello bytes.Buffer
-	connect(newLink(recorded{feed{r: new(bytes.Buffer)}, &hello}), new(testID.withRing()), classControl)
+	connect(newLink(recorded{feed{r: new(bytes.Buffer)}, &hello}), new(testID.withKeyRing()), classControl)
 	for range 20 {
 		l := dialLink(t, s.addr)
 		l.Write(hello.Bytes())

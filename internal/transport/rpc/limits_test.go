@@ -58,7 +58,7 @@ func stuck(t *testing.T) (addr string, conns <-chan *link) {
 			}
 			t.Cleanup(func() { _ = c.Close() })
 			l := newLink(c)
-			if _, _, err := accept(l, new(testID.withRing()), anybody); err == nil { // a client may end during it
+			if _, _, err := accept(l, new(testID.withKeyRing()), anybody); err == nil { // a client may end during it
 				ch <- l
 			}
 		}
@@ -602,7 +602,7 @@ func TestAServerThatReadsNothingForAWhileKeepsItsConnections(t *testing.T) {
 			t.Errorf("the kernel would end it after %d ms: %v", ms, err)
 		}
 	})
-	waitFor(t, func() bool { owes, _ := socket.Owes(conn.conn); return !owes }) // it has all that it has room for
+	waitFor(t, func() bool { owes, _ := socket.Owes(conn.conn); return !owes }) // it has all that it has capacity for
 	for i := range 3 {
 		conn.checkOwed(time.Now().Add(time.Duration(i) * owedMax))
 	}

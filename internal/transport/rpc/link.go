@@ -20,16 +20,16 @@ type link struct {
 	// in has the bytes of frames that were verified. It goes on after a deadline, and keeps
 	// nothing of the buffer that it was given.
 	in      io.Reader
-	out     sealer
+	out     frameEncoder
 	privacy *privacy // of records, nil otherwise
 }
 
-// sealer puts frames into the form that they have on a link. What it has sealed must be
+// frameEncoder puts frames into the form that they have on a link. What it has encoded must be
 // sent, all of it and in order.
-type sealer interface {
-	// seal adds headers and bodies to o, and then the payload, if any, of the last of them.
+type frameEncoder interface {
+	// encode adds headers and bodies to o, and then the payload, if any, of the last of them.
 	// Only that may be sent from where it is.
-	seal(o *output, heads, payload []byte) error
+	encode(o *output, heads, payload []byte) error
 }
 
 // Errors of a link. They have no kind: they say nothing of the peer or of what it stores.
@@ -54,7 +54,7 @@ func (l *link) Read(p []byte) (int, error) { return l.in.Read(p) }
 // Write implements io.Writer, for a link that has no writer yet.
 func (l *link) Write(p []byte) (int, error) {
 	var o output
-	if err := l.out.seal(&o, p, nil); err != nil {
+	if err := l.out.encode(&o, p, nil); err != nil {
 		return 0, err
 	}
 	if _, err := l.conn.Write(o.bytes); err != nil {

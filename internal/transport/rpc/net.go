@@ -11,7 +11,7 @@ import (
 // before a connection is given up.
 //
 // Where nobody ever waits with reading, TCP_USER_TIMEOUT does that (giveUp). It also ends
-// a connection whose peer's kernel answers and has no room, because its program does not
+// a connection whose peer's kernel answers and has no capacity, because its program does not
 // read: "buffered data may remain untransmitted (due to zero window size)", tcp(7);
 // tcp_probe_timer in net/ipv4/tcp_timer.c, since Linux 5.11. That is right for a server's
 // answers: a Client's reader waits for nobody, so a process that reads nothing is stopped,
@@ -31,5 +31,5 @@ func tune(c net.Conn) {
 	_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 5})
 }
 
-// giveUp has the kernel end a connection after owedMax, also if the peer's has no room.
+// giveUp has the kernel end a connection after owedMax, also if the peer's has no capacity.
 func giveUp(c net.Conn) { socket.SetUserTimeout(c, owedMax) }

@@ -11,13 +11,13 @@ type output struct {
 	bytes []byte
 	bufs  net.Buffers
 	done  int    // of bytes are in bufs
-	heads []byte // gathered to be sealed together
+	heads []byte // gathered to be encoded together
 }
 
 var outputPool = sync.Pool{New: func() any { return new(output) }}
 
-// fill seals frames, and returns what is to be written.
-func (o *output) fill(s sealer, frames []*frame) (net.Buffers, error) {
+// fill encodes frames, and returns what is to be written.
+func (o *output) fill(s frameEncoder, frames []*frame) (net.Buffers, error) {
 	for i, f := range frames {
 		heads := f.head
 		last := len(f.payload) > 0 || i == len(frames)-1
@@ -29,7 +29,7 @@ func (o *output) fill(s sealer, frames []*frame) (net.Buffers, error) {
 			continue
 		}
 		o.heads = o.heads[:0]
-		if err := s.seal(o, heads, f.payload); err != nil {
+		if err := s.encode(o, heads, f.payload); err != nil {
 			return nil, err
 		}
 	}

@@ -17,10 +17,10 @@ import (
 // deathNoticeTimeout limits the delivery of a death notice. It allows for one lost SYN.
 const deathNoticeTimeout = 2 * time.Second
 
-// unencrypted is the sealer of a link that has not started TLS.
+// unencrypted is the frameEncoder of a link that has not started TLS.
 type unencrypted struct{}
 
-func (unencrypted) seal(o *output, heads, payload []byte) error {
+func (unencrypted) encode(o *output, heads, payload []byte) error {
 	o.bytes = append(append(o.bytes, heads...), payload...)
 	return nil
 }

@@ -164,7 +164,7 @@ func TestAnAnswerDoesNotWaitForRoomForTheNextRequest(t *testing.T) {
 	}
 	defer nc.Close()
 	l := newLink(nc)
-	if _, err := connect(l, new(testID.withRing()), classControl); err != nil {
+	if _, err := connect(l, new(testID.withKeyRing()), classControl); err != nil {
 		t.Fatal(err)
 	}
 	var b []byte

@@ -75,7 +75,7 @@ func must[T any](v T, err error) T {
 
 // privacy decides whether the payloads of a link are encrypted: if either side wants it.
 type privacy struct {
-	ring   *trust.Ring
+	ring   *trust.KeyRing
 	always bool        // the key of one side says so
 	node   bool        // this side is a node, which learns the cluster's setting
 	asked  atomic.Bool // by the last that was heard of the other side
@@ -104,13 +104,13 @@ func (l *link) useRecords(in, out []byte, p *privacy) {
 	l.privacy = p
 }
 
-// recordWriter is the sealer of records.
+// recordWriter is the frameEncoder of records.
 type recordWriter struct {
 	key     recordKey
 	privacy *privacy
 }
 
-func (w *recordWriter) seal(o *output, heads, payload []byte) error {
+func (w *recordWriter) encode(o *output, heads, payload []byte) error {
 	var flags uint32
 	if w.privacy.tell() {
 		flags = recordAsks

@@ -13,11 +13,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// records returns a link in records that can read what another such link has sealed.
+// records returns a link in records that can read what another such link has encoded.
 func records(r io.Reader, encrypt bool) *link {
 	l := newLink(feed{r: r})
 	secret := make([]byte, 32)
-	l.useRecords(secret, secret, &privacy{ring: trust.NewRing(nil, nil), always: encrypt})
+	l.useRecords(secret, secret, &privacy{ring: trust.NewKeyRing(nil, nil), always: encrypt})
 	return l
 }
 

@@ -27,8 +27,8 @@ const (
 
 var errReplaced = errors.New("a newer connection has replaced this connection")
 
-// changes returns a channel that has a value after a ring has changed.
-func changes(r *trust.Ring) (changed <-chan struct{}, stop func()) {
+// changes returns a channel that has a value after a key ring has changed.
+func changes(r *trust.KeyRing) (changed <-chan struct{}, stop func()) {
 	ch := make(chan struct{}, 1)
 	return ch, r.OnChange(func() {
 		select {
@@ -40,7 +40,7 @@ func changes(r *trust.Ring) (changed <-chan struct{}, stop func()) {
 
 // admits tells why a server is not spoken to. To callers it is one that is down: nothing is
 // wrong with what they have shown, and other servers will do.
-func admits(r *trust.Ring, server *Peer) error {
+func admits(r *trust.KeyRing, server *Peer) error {
 	if err := r.Admits(&server.Holder, server.Addr); err != nil {
 		return ashlar.E("", ashlar.Unreachable, "", errors.New(err.Error()))
 	}
@@ -69,7 +69,7 @@ func (c *Client) followNode() {
 }
 
 // Ring returns the client's credentials.
-func (c *Client) Ring() *trust.Ring { return c.id.Ring }
+func (c *Client) Ring() *trust.KeyRing { return c.id.Ring }
 
 // GoOnce runs f in the background until the client is closed. It does nothing if it was called before.
 func (c *Client) GoOnce(f func(context.Context)) (started bool) {

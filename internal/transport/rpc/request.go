@@ -65,7 +65,7 @@ func (r *Request) BufferNow(n int) []byte {
 	return r.buffer(n)
 }
 
-// overdraw counts bytes of an answer that can not wait for room.
+// overdraw counts bytes of an answer that can not wait for capacity.
 func (r *Request) overdraw(n int) {
 	if !r.charge(answers, n, overdraw) {
 		r.Conn.close(ashlar.E("serve", ashlar.Overloaded, r.Peer.Addr, errors.New("too many replies are waiting for the client to read them")))

@@ -85,7 +85,7 @@ const (
 	// heldMax is how many answers that were found at once leave together, if the
 	// requests came together.
 	heldMax = 8
-	// batchMax is how many bytes of frames are sealed at a time, unless one is larger.
+	// batchMax is how many bytes of frames are encoded at a time, unless one is larger.
 	batchMax = 1 << 20
 	// readBuffer is the size of a connection's read buffer.
 	readBuffer = 64 << 10
@@ -107,9 +107,9 @@ type Identity struct {
 	Name        string
 	Incarnation ashlar.Incarnation
 	Secret      []byte
-	Ring        *trust.Ring // nil for one of Secret alone
-	Command     string      // what the process was started for, for the event log
-	Build       *wire.Build // nil for the running binary. Tests set it
+	Ring        *trust.KeyRing // nil for one of Secret alone
+	Command     string         // what the process was started for, for the event log
+	Build       *wire.Build    // nil for the running binary. Tests set it
 }
 
 func (id *Identity) build() wire.Build {
@@ -119,10 +119,10 @@ func (id *Identity) build() wire.Build {
 	return wire.ThisBuild()
 }
 
-// withRing returns an identity that has a ring.
-func (id Identity) withRing() Identity {
+// withKeyRing returns an identity that has a key ring.
+func (id Identity) withKeyRing() Identity {
 	if id.Ring == nil {
-		id.Ring = trust.NewRing(id.Secret, nil)
+		id.Ring = trust.NewKeyRing(id.Secret, nil)
 	}
 	return id
 }

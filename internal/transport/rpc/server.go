@@ -71,7 +71,7 @@ type Server struct {
 	ledger   *ledger
 	ctx      context.Context
 	cancel   context.CancelFunc
-	unwatch  func() // the ring
+	unwatch  func() // the key ring
 	running  sync.WaitGroup
 	work     chan *Request // to workers that wait
 	idle     atomic.Int32  // how many of them there are
@@ -104,7 +104,7 @@ func NewServer(id Identity, o ServerOptions) *Server {
 	s := &Server{
 		o: o, handlers: map[wire.Kind]Handler{}, quick: map[wire.Kind]Quick{}, direct: map[wire.Kind]Quick{}, here: map[wire.Kind]func(wire.Message) bool{}, listeners: map[net.Listener]string{},
 		conns: map[uint64]*ServerConn{}, shaking: map[uint64]net.Conn{}, work: make(chan *Request),
-		id: id.withRing(), allowed: map[wire.Kind]func(*Request) error{}, ledger: newLedger(o.ConnectionsMax),
+		id: id.withKeyRing(), allowed: map[wire.Kind]func(*Request) error{}, ledger: newLedger(o.ConnectionsMax),
 	}
 	s.log = socket.NewLog(o.Logger)
 	s.acceptor = socket.NewAcceptor(o.ConnectionsMax, o.HalfOpenMax, s.log)
@@ -170,8 +170,8 @@ func (s *Server) begin(c net.Conn, slot *socket.Slot) {
 
 var errServerClosed = ashlar.E("serve", ashlar.Canceled, "", errors.New("the node's RPC server is closed and accepts no more requests"))
 
-// errNoRoom has no kind, and is not told: such a server is as one that is down.
-var errNoRoom = errors.New("the server has too many connections to accept another")
+// errTooManyConnections has no kind, and is not told: such a server is as one that is down.
+var errTooManyConnections = errors.New("the server has too many connections to accept another")
 
 func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 	tune(c)
@@ -180,7 +180,7 @@ func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 	var share *share
 	peer, notice, err := accept(l, &s.id, func(p *Peer) (err error) {
 		if !slot.Admit() {
-			return errNoRoom
+			return errTooManyConnections
 		}
 		share, err = s.ledger.open(p)
 		return err
@@ -205,7 +205,7 @@ func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 	s.conns[number] = sc
 	s.mu.Unlock()
 	s.running.Go(sc.w.run)
-	sc.review() // the ring may have changed since the handshake
+	sc.review() // the key ring may have changed since the handshake
 	s.read(sc)
 }
 

@@ -245,7 +245,7 @@ func (c *ServerConn) readRequest() error {
 	return c.dispatch(r)
 }
 
-// admit waits until there is room for a request; nil if the connection ends first.
+// admit waits until there is capacity for a request; nil if the connection ends first.
 func (c *ServerConn) admit(h *header) *Request {
 	if !c.take(int(h.payload)) {
 		return nil

@@ -85,7 +85,7 @@ func (c *Client) recertify(ctx context.Context, key *trust.Credential, addrs []s
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout+HandshakeTimeout)
 	defer cancel()
 	id := c.id
-	id.Cluster, id.Ring = ashlar.ClusterID{}, key.SuccessorRing()
+	id.Cluster, id.Ring = ashlar.ClusterID{}, key.SuccessorKeyRing()
 	asker := NewClient(id, c.o)
 	defer asker.Close()
 	type result struct {

@@ -70,11 +70,11 @@ func TestOnlyAClientThatHasNeverConnectedFollowsASuccessor(t *testing.T) { // I-
 func TestASuccessorRefusesTheNodesOfItsPredecessor(t *testing.T) {
 	old := newSite(t, ServerOptions{})
 	restored := newSuccessor(t, successorKeyOf(t, old))
-	node := trust.NewRing(nil, old.Credential(wire.Holder{Kind: wire.HolderNode, Name: "n1"}))
+	node := trust.NewKeyRing(nil, old.Credential(wire.Holder{Kind: wire.HolderNode, Name: "n1"}))
 	if err := follow(old.client(holding(node)), restored); !errors.Is(err, ashlar.Auth) {
 		t.Errorf("a node of the old cluster: %v", err)
 	}
-	admin := old.Key("ops", wire.Rights{Admin: true}).Credential().SuccessorRing()
+	admin := old.Key("ops", wire.Rights{Admin: true}).Credential().SuccessorKeyRing()
 	if err := restored.call(old.client(holding(admin)), &wire.GetAttr{}); !errors.Is(err, ashlar.Auth) {
 		t.Errorf("a request with the old certificate: %v", err)
 	}

@@ -38,7 +38,7 @@ type tlsSocket struct {
 	shaken  bool // the handshake is over
 
 	mu  sync.Mutex // a leaf; who reads writes alerts
-	out *output    // while frames are sealed
+	out *output    // while frames are encoded
 }
 
 func (s *tlsSocket) Read(p []byte) (int, error) {
@@ -77,7 +77,7 @@ func (s *tlsSocket) writeTo(o *output) {
 	s.mu.Unlock()
 }
 
-func (s *tlsStream) seal(o *output, heads, payload []byte) error {
+func (s *tlsStream) encode(o *output, heads, payload []byte) error {
 	s.under.writeTo(o)
 	defer s.under.writeTo(nil)
 	_, err := s.tls.Write(heads)

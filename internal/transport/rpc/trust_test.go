@@ -52,7 +52,9 @@ func newSite(t *testing.T, o ServerOptions, prepare ...func(*Server)) *site {
 	return s
 }
 
-func holding(r *trust.Ring) Identity { return Identity{Role: wire.RoleClient, Ring: r, Incarnation: 1} }
+func holding(r *trust.KeyRing) Identity {
+	return Identity{Role: wire.RoleClient, Ring: r, Incarnation: 1}
+}
 
 func (s *site) client(id Identity) *Client {
 	c := NewClient(id, ClientOptions{Dial: func(ctx context.Context, addr string) (net.Conn, error) {
@@ -98,7 +100,7 @@ func (c tapped) Write(p []byte) (int, error) {
 
 func TestWhoMayBeWhoAndAskForWhat(t *testing.T) {
 	s := newSite(t, ServerOptions{})
-	node := func(r *trust.Ring) Identity { return Identity{Role: wire.RoleNode, Name: "a", Ring: r} }
+	node := func(r *trust.KeyRing) Identity { return Identity{Role: wire.RoleNode, Name: "a", Ring: r} }
 	from := func(p string) Identity {
 		return holding(s.Key("k", wire.Rights{From: []netip.Prefix{netip.MustParsePrefix(p)}}))
 	}
@@ -125,9 +127,9 @@ func TestWhoMayBeWhoAndAskForWhat(t *testing.T) {
 		"a foreign key":          {holding(trusttest.New(t, nil).Key("k", wire.Rights{})), open, ashlar.Auth, "a different cluster"},
 		"a foreign secret":       {Identity{Cluster: ashlar.ClusterID{9}, Secret: []byte("x")}, open, ashlar.WrongCluster, "cluster 09"},
 		"a secret with a BOM":    {Identity{Secret: append([]byte("\ufeff"), testID.Secret...)}, open, ashlar.Auth, "byte order mark"},
-		"a token":                {holding(trust.TokenRing(token)), &wire.Join{}, nil, ""},
-		"a token for more":       {holding(trust.TokenRing(token)), open, ashlar.Auth, "only to join"},
-		"a token as a node":      {node(trust.TokenRing(token)), &wire.Join{}, ashlar.Auth, "as node"},
+		"a token":                {holding(trust.TokenKeyRing(token)), &wire.Join{}, nil, ""},
+		"a token for more":       {holding(trust.TokenKeyRing(token)), open, ashlar.Auth, "only to join"},
+		"a token as a node":      {node(trust.TokenKeyRing(token)), &wire.Join{}, ashlar.Auth, "as node"},
 	} {
 		runs := s.runs.Load()
 		err := s.call(s.client(c.id), c.m)
@@ -139,18 +141,18 @@ func TestWhoMayBeWhoAndAskForWhat(t *testing.T) {
 
 func TestWhatIsWithdrawnEndsItsConnections(t *testing.T) {
 	for name, c := range map[string]struct {
-		ring     func(*site) *trust.Ring
-		withdraw func(*site, *trust.Ring)
+		ring     func(*site) *trust.KeyRing
+		withdraw func(*site, *trust.KeyRing)
 		want     ashlar.Kind
 	}{
-		"key k was revoked": {func(s *site) *trust.Ring { return s.Key("k", wire.Rights{}) }, (*site).Revoke, ashlar.Auth},
+		"key k was revoked": {func(s *site) *trust.KeyRing { return s.Key("k", wire.Rights{}) }, (*site).Revoke, ashlar.Auth},
 		"secret was retired": {
-			func(*site) *trust.Ring { return trust.NewRing(testID.Secret, nil) },
-			func(s *site, _ *trust.Ring) { s.retire() }, ashlar.Auth,
+			func(*site) *trust.KeyRing { return trust.NewKeyRing(testID.Secret, nil) },
+			func(s *site, _ *trust.KeyRing) { s.retire() }, ashlar.Auth,
 		},
 		"node n was revoked": {
-			func(s *site) *trust.Ring { return s.Node("a") },
-			func(s *site, _ *trust.Ring) { s.Revoke(s.srv.id.Ring) }, ashlar.Unreachable,
+			func(s *site) *trust.KeyRing { return s.Node("a") },
+			func(s *site, _ *trust.KeyRing) { s.Revoke(s.srv.id.Ring) }, ashlar.Unreachable,
 		},
 	} {
 		s := newSite(t, ServerOptions{})
@@ -188,7 +190,7 @@ func TestARevocationEndsAStandingConnection(t *testing.T) {
 
 func TestACertificateTakesThePlaceOfTheSecretUnnoticed(t *testing.T) {
 	s := newSite(t, ServerOptions{})
-	id := holding(trust.NewRing(testID.Secret, nil))
+	id := holding(trust.NewKeyRing(testID.Secret, nil))
 	id.Command = "mount"
 	cli, done := s.client(id), make(chan error)
 	go func() { done <- s.call(cli, new(wire.Sync)) }()
@@ -230,7 +232,7 @@ func TestPayloadsAreEncryptedIfEitherSideWantsIt(t *testing.T) {
 	check("a key that encrypts", s.client(holding(s.Key("k", wire.Rights{Encrypt: true}))), false)
 	ahead := s.Node("a")
 	ahead.SetTrust(&wire.Trust{Version: 9, EncryptData: true})
-	node := func(r *trust.Ring) *Client { return s.client(Identity{Role: wire.RoleNode, Name: "a", Ring: r}) }
+	node := func(r *trust.KeyRing) *Client { return s.client(Identity{Role: wire.RoleNode, Name: "a", Ring: r}) }
 	check("a node that has heard it first", node(ahead), false)
 	restarted := s.Node("a")
 	restarted.Restore(restarted.Stored())
@@ -243,14 +245,14 @@ func TestPayloadsAreEncryptedIfEitherSideWantsIt(t *testing.T) {
 		s.Change(func(t *wire.Trust) { t.EncryptData = on })
 		waitFor(t, func() bool { return conn.link.privacy.asked.Load() == on })
 		check("a connection that stands", cli, !on)
-		check("a new one", s.client(holding(trust.NewRing(testID.Secret, nil))), !on)
+		check("a new one", s.client(holding(trust.NewKeyRing(testID.Secret, nil))), !on)
 	}
 }
 
 func TestAServerEncryptsUntilItKnowsTheSetting(t *testing.T) {
 	f, _ := refusals(t)
 	l := dialLink(t, f.addr)
-	must(connect(l, new(holding(trust.NewRing(testID.Secret, nil))), classData))
+	must(connect(l, new(holding(trust.NewKeyRing(testID.Secret, nil))), classData))
 	if !l.privacy.asked.Load() {
 		t.Error("the server has not asked for encryption")
 	}
@@ -283,7 +285,7 @@ func TestEachDirectionOfEachConnectionHasItsOwnKey(t *testing.T) {
 	s, secrets := newSite(t, ServerOptions{}), map[string]bool{}
 	for range 2 {
 		l := dialLink(t, s.addr)
-		must(connect(l, new(testID.withRing()), classData))
+		must(connect(l, new(testID.withKeyRing()), classData))
 		secrets[string(l.in.(*recordReader).key.secret)] = true
 		secrets[string(l.out.(*recordWriter).key.secret)] = true
 	}
@@ -307,7 +309,7 @@ func TestAClientDoesNotFallBackFromTLS(t *testing.T) {
 
 func TestANodeConnectsIfTheSecretIsRetiredDuringItsHandshake(t *testing.T) {
 	s := newSite(t, ServerOptions{})
-	ring, certificate := trust.NewRing(testID.Secret, nil), s.Credential(wire.Holder{Kind: wire.HolderNode, Name: "a"})
+	ring, certificate := trust.NewKeyRing(testID.Secret, nil), s.Credential(wire.Holder{Kind: wire.HolderNode, Name: "a"})
 	afterHello := func(hello []byte) []byte {
 		ring.SetCredential(certificate)
 		s.Change(func(t *wire.Trust) { t.SecretRetired = true })

@@ -19,7 +19,7 @@ import (
 // socket does not take at once is left to the writer's goroutine.
 type writer struct {
 	conn   net.Conn
-	sealer sealer         // used only by whoever set busy
+	sealer frameEncoder   // used only by whoever set busy
 	direct *socket.Writer // nil if conn is no socket; used only by whoever set busy
 	failed func(error)    // told once of a write error; without mu
 	wake   chan struct{}  // buffered 1
@@ -139,9 +139,9 @@ func (w *writer) activate() {
 	w.bytes -= size
 }
 
-// seal returns what is to be written of the active frames. If they can not be sealed that is
+// encode returns what is to be written of the active frames. If they can not be encoded that is
 // nothing, and the reader finds the connection closed.
-func (w *writer) seal() net.Buffers {
+func (w *writer) encode() net.Buffers {
 	w.out = outputPool.Get().(*output)
 	bufs, err := w.out.fill(w.sealer, w.active)
 	if err != nil {
@@ -154,7 +154,7 @@ func (w *writer) seal() net.Buffers {
 // block; run takes it from there, and meets the error if there is one. busy was
 // set.
 func (w *writer) writeNow() {
-	bufs := w.seal()
+	bufs := w.encode()
 	n := w.direct.Write(bufs)
 	w.wrote.Add(uint64(n))
 	w.mu.Lock()
@@ -249,7 +249,7 @@ func (w *writer) batch() bool {
 	}
 	w.activate()
 	w.mu.Unlock()
-	return w.writeOut(w.seal())
+	return w.writeOut(w.encode())
 }
 
 // writeOut writes bufs and retires the active frames. A write deadline in the

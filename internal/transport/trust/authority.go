@@ -114,13 +114,13 @@ func (a *Authority) Bridge(next *Authority) ([]byte, error) {
 	return x509.CreateCertificate(rand.Reader, &template, a.certificate, next.key.private.Public(), a.key.private)
 }
 
-// Seal returns the authority's key, encrypted with the current cluster secret.
-func (a *Authority) Seal(secret []byte) ([]byte, error) {
+// EncryptKey returns the authority's key, encrypted with the current cluster secret.
+func (a *Authority) EncryptKey(secret []byte) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(a.key.private)
 	return vault.New(secret, vault.Authority).Seal(string(a.certificate.Raw), der), err
 }
 
-// OpenAuthority is the reverse of Seal.
+// OpenAuthority is the reverse of EncryptKey.
 func OpenAuthority(certificate, sealed, secret []byte) (*Authority, error) {
 	der, used, err := vault.New(secret, vault.Authority).OpenWith(string(certificate), sealed)
 	if err != nil {

@@ -17,7 +17,7 @@ type KeyFile interface {
 	Write(text []byte) error
 }
 
-// source is the file from which a client's ring takes its credentials.
+// source is the file from which a client's key ring takes its credentials.
 type source struct {
 	nodeFile string
 	keyFile  KeyFile
@@ -26,11 +26,11 @@ type source struct {
 	last []byte     // the text that was read or written last
 }
 
-// OpenRing returns the ring of a client, which has any of the secret, the text of a key, and the file
+// OpenKeyRing returns the key ring of a client, which has any of the secret, the text of a key, and the file
 // of a node on its machine. The node's file is skipped while it cannot be read, because a node gets it
 // some time after its start. keyFile may be nil.
-func OpenRing(secret, key []byte, keyFile KeyFile, nodeFile string) (*Ring, error) {
-	r := NewRing(secret, nil)
+func OpenKeyRing(secret, key []byte, keyFile KeyFile, nodeFile string) (*KeyRing, error) {
+	r := NewKeyRing(secret, nil)
 	if len(key) == 0 {
 		r.source.nodeFile = nodeFile
 		return r, nil
@@ -45,18 +45,18 @@ func OpenRing(secret, key []byte, keyFile KeyFile, nodeFile string) (*Ring, erro
 	return r, nil
 }
 
-// FollowsNode reports whether the ring has the credentials of a node in another process.
-func (r *Ring) FollowsNode() bool { return r.source.nodeFile != "" }
+// FollowsNode reports whether the key ring has the credentials of a node in another process.
+func (r *KeyRing) FollowsNode() bool { return r.source.nodeFile != "" }
 
-// Reload takes the credentials that another process has written to the ring's file. It reports whether
+// Reload takes the credentials that another process has written to the key ring's file. It reports whether
 // the file had any. It ignores a different key, because a process never changes its rights.
-func (r *Ring) Reload() bool {
+func (r *KeyRing) Reload() bool {
 	if !r.FollowsNode() && r.source.keyFile == nil {
 		return false
 	}
 	r.source.mu.Lock()
 	defer r.source.mu.Unlock()
-	var text []byte // after an error, the ring keeps what it has
+	var text []byte // after an error, the key ring keeps what it has
 	if r.FollowsNode() {
 		text, _ = os.ReadFile(r.source.nodeFile)
 	} else {
@@ -80,13 +80,13 @@ func (r *Ring) Reload() bool {
 var errNoKeyFile = errors.New("the program has its key from no client file")
 
 // SaveKey writes a client's certificate and the revoked nodes to its key file, unless the file has them.
-func (r *Ring) SaveKey() error {
+func (r *KeyRing) SaveKey() error {
 	r.source.mu.Lock()
 	defer r.source.mu.Unlock()
 	c, revoked := r.Credential(), r.Trust().Revoked
 	old, err := ParseStored(r.source.last)
 	switch {
-	case err != nil: // the ring was not opened from a text
+	case err != nil: // the key ring was not opened from a text
 		return errNoKeyFile
 	case !c.sameKey(old.Credentials[0]): // the key of a predecessor gets a certificate at each start
 		return nil
@@ -113,7 +113,7 @@ func (r *Ring) SaveKey() error {
 }
 
 // StoredAuthority returns the CA of the certificate that a client would have after a restart.
-func (r *Ring) StoredAuthority() []byte {
+func (r *KeyRing) StoredAuthority() []byte {
 	r.source.mu.Lock()
 	defer r.source.mu.Unlock()
 	stored, _, err := Parse(r.source.last)

@@ -37,7 +37,7 @@ type Terms struct {
 }
 
 // Grant returns a grant for a key, "" while the masters have not been heard of.
-func (r *Ring) Grant(to wire.KeyID, layer ashlar.LayerID, t Terms) wire.Grant {
+func (r *KeyRing) Grant(to wire.KeyID, layer ashlar.LayerID, t Terms) wire.Grant {
 	return grant(r.Trust().GrantKey, to, layer, t)
 }
 
@@ -78,7 +78,7 @@ var (
 )
 
 // Granted returns the terms of a grant, if it is for this key and layer.
-func (r *Ring) Granted(to wire.KeyID, layer ashlar.LayerID, g wire.Grant) (Terms, error) {
+func (r *KeyRing) Granted(to wire.KeyID, layer ashlar.LayerID, g wire.Grant) (Terms, error) {
 	if len(g) != grantSize {
 		return Terms{}, ErrNoGrant
 	}
@@ -99,7 +99,7 @@ func (r *Ring) Granted(to wire.KeyID, layer ashlar.LayerID, g wire.Grant) (Terms
 // TicketSecrets returns what the tickets of a key's sessions are signed with, in place of the cluster's
 // secret: they are of no use to another key, and the secret makes none. The first signs new tickets.
 // During a rotation, a second is valid too.
-func (r *Ring) TicketSecrets(of wire.KeyID) ([][]byte, error) {
+func (r *KeyRing) TicketSecrets(of wire.KeyID) ([][]byte, error) {
 	t := r.Trust()
 	current, err := sign(t.GrantKey, signsTickets, of, nil)
 	if other, otherErr := sign(t.OtherGrantKey, signsTickets, of, nil); otherErr == nil {

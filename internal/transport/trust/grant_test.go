@@ -6,8 +6,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-func granting(secret string) *Ring {
-	r := NewRing(nil, nil)
+func granting(secret string) *KeyRing {
+	r := NewKeyRing(nil, nil)
 	r.SetTrust(&wire.Trust{Version: 1, GrantKey: []byte(secret)})
 	return r
 }

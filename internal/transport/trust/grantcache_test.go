@@ -7,7 +7,7 @@ import (
 )
 
 func TestACachedGrantAllowsNothingElse(t *testing.T) {
-	r := NewRing(nil, nil)
+	r := NewKeyRing(nil, nil)
 	r.SetTrust(&wire.Trust{Version: 1, GrantKey: []byte("first")})
 	g := r.Grant(1, 2, Terms{Gen: 3})
 	accepted := func(_ Terms, err error) bool { return err == nil }

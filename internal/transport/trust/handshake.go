@@ -63,8 +63,8 @@ func sharedRealm(protocol string, secret []byte, h wire.Holder) *realm {
 	}
 }
 
-// realms returns those that the ring can show something in, the best first.
-func (r *Ring) realms(withShared bool) (out []*realm) {
+// realms returns those that the key ring can show something in, the best first.
+func (r *KeyRing) realms(withShared bool) (out []*realm) {
 	now := r.now.Load()
 	for _, c := range now.credentials {
 		out = append(out, &c.realm)
@@ -85,7 +85,7 @@ func newConfig() *tls.Config {
 
 // Client does the connecting side's handshake on c, and returns who the server is. One that
 // does not speak TLS gives a tls.RecordHeaderError, or the connection's error.
-func (r *Ring) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
+func (r *KeyRing) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
 	if r.FollowsNode() {
 		r.Reload()
 	}
@@ -131,7 +131,7 @@ func (r *Ring) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
 
 // Server does the accepting side's handshake on c, and returns who has connected. That
 // includes those whom Admits refuses, so that they can be told why.
-func (r *Ring) Server(c net.Conn) (*tls.Conn, wire.Holder, error) {
+func (r *KeyRing) Server(c net.Conn) (*tls.Conn, wire.Holder, error) {
 	var client wire.Holder
 	outer := newConfig()
 	outer.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -152,7 +152,7 @@ func (r *Ring) Server(c net.Conn) (*tls.Conn, wire.Holder, error) {
 }
 
 // choose returns the best of the realms that were offered, or else one that lets nobody in.
-func (r *Ring) choose(offered []string) *realm {
+func (r *KeyRing) choose(offered []string) *realm {
 	for _, m := range r.realms(true) {
 		if slices.Contains(offered, m.protocol) {
 			return m

@@ -18,7 +18,7 @@ import (
 var node1 = wire.Holder{Kind: wire.HolderNode, Name: "n1"}
 
 // rotating returns a node in the second phase of a rotation from old to next.
-func rotating(old, next *trusttest.Cluster) *trust.Ring {
+func rotating(old, next *trusttest.Cluster) *trust.KeyRing {
 	n1 := old.Node("n1", "n1")
 	n1.Update(&wire.Trust{Version: 2, Authority: next.Authority().Certificate(), Rotation: wire.Rotation{
 		Phase: wire.RotationClients, Other: old.Authority().Certificate(), OtherGrantKey: n1.Trust().GrantKey,
@@ -28,13 +28,13 @@ func rotating(old, next *trusttest.Cluster) *trust.Ring {
 	return n1
 }
 
-func finish(r *trust.Ring) {
+func finish(r *trust.KeyRing) {
 	t := *r.Trust()
 	t.Version, t.Rotation = t.Version+1, wire.Rotation{Bridges: t.Bridges}
 	r.SetTrust(&t)
 }
 
-func connect(client, server *trust.Ring) (wire.Holder, error) {
+func connect(client, server *trust.KeyRing) (wire.Holder, error) {
 	return serve(server, func(c net.Conn) { _, _, _ = client.Client(c) })
 }
 
@@ -104,7 +104,7 @@ func TestAProvisionalCertificateIsAsValidAsItsVoucher(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := connect(trust.NewRing(nil, n2), n3)
+	h, err := connect(trust.NewKeyRing(nil, n2), n3)
 	if err := errors.Join(err, n3.Admits(&h, "")); err != nil || h.String() != "node:n2" {
 		t.Fatalf("got %v, %v", h, err)
 	}
@@ -126,7 +126,7 @@ func TestAProvisionalCertificateIsAsValidAsItsVoucher(t *testing.T) {
 
 func TestARestartedNodeLearnsWhichKeysHaveExpired(t *testing.T) {
 	web := wire.Holder{Kind: wire.HolderKey, ID: 7, Name: "web"}
-	r := trust.NewRing(secret, nil)
+	r := trust.NewKeyRing(secret, nil)
 	r.Restore(&trust.Stored{Trust: &wire.Trust{Version: 2, Revoked: []wire.KeyID{web.ID}}})
 	r.SetTrust(&wire.Trust{Version: 2, Revoked: []wire.KeyID{web.ID}, Expired: []wire.KeyID{web.ID}})
 	if err := r.Admits(&web, ""); !errors.Is(err, ashlar.Auth) || !strings.Contains(err.Error(), "key web has expired") {

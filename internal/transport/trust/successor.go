@@ -69,12 +69,12 @@ func CheckSuccessorKey(text []byte) (wire.KeyID, error) {
 
 // AcceptPredecessors lets the client keys of predecessors connect, as [wire.HolderPredecessorKey]. find
 // returns the successor key from an authority, or nil if the cluster has none. It runs during a handshake.
-func (r *Ring) AcceptPredecessors(find func(authority wire.KeyID) ([]byte, error)) {
+func (r *KeyRing) AcceptPredecessors(find func(authority wire.KeyID) ([]byte, error)) {
 	r.findSuccessorKey.Store(&find)
 }
 
 // predecessor returns the realm of the predecessor that is offered first, or nil. It fails if it cannot tell yet.
-func (r *Ring) predecessor(offered []string) (*realm, error) {
+func (r *KeyRing) predecessor(offered []string) (*realm, error) {
 	find := r.findSuccessorKey.Load()
 	if find == nil || len(offered) == 0 {
 		return nil, nil
@@ -113,12 +113,12 @@ func PredecessorKeyID(successorKey, certificate []byte) (wire.KeyID, error) {
 	return IDOf(leaf.RawSubjectPublicKeyInfo), nil
 }
 
-// SuccessorRing returns a ring that presents the credential only to a successor of its cluster.
-func (c *Credential) SuccessorRing() *Ring {
+// SuccessorKeyRing returns a key ring that presents the credential only to a successor of its cluster.
+func (c *Credential) SuccessorKeyRing() *KeyRing {
 	other := *c
 	other.protocol = protocolSuccessor + c.authorityID().String()
 	other.holder = func(chain []*x509.Certificate) (wire.Holder, error) {
 		return holderOf(chain[0], c.authority, wire.HolderSuccessor)
 	}
-	return NewRing(nil, &other)
+	return NewKeyRing(nil, &other)
 }

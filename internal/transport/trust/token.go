@@ -54,16 +54,16 @@ func tokenRealm(t *wire.Token) (*realm, wire.KeyID) {
 	return sharedRealm(protocolToken+id.String(), t.Secret[:], wire.Holder{Kind: wire.HolderToken, ID: id}), id
 }
 
-// TokenRing returns the ring of who has nothing but a token.
-func TokenRing(t *wire.Token) *Ring {
-	r := NewRing(nil, nil)
+// TokenKeyRing returns the key ring of who has nothing but a token.
+func TokenKeyRing(t *wire.Token) *KeyRing {
+	r := NewKeyRing(nil, nil)
 	shared, _ := tokenRealm(t)
 	r.update(func(c *contents) { c.shared = shared })
 	return r
 }
 
 // Invite lets the holder of a token in, with the ID that it returns, until end is called.
-func (r *Ring) Invite(t *wire.Token) (id wire.KeyID, end func()) {
+func (r *KeyRing) Invite(t *wire.Token) (id wire.KeyID, end func()) {
 	m, id := tokenRealm(t)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,7 +76,7 @@ func (r *Ring) Invite(t *wire.Token) (id wire.KeyID, end func()) {
 }
 
 // token returns the realm of an invited token that is offered first, nil if there is none.
-func (r *Ring) token(offered []string) *realm {
+func (r *KeyRing) token(offered []string) *realm {
 	if len(offered) == 0 {
 		return nil
 	}

@@ -27,8 +27,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// serve has a ring accept the connection that dial is given.
-func serve(server *trust.Ring, dial func(net.Conn)) (wire.Holder, error) {
+// serve has a key ring accept the connection that dial is given.
+func serve(server *trust.KeyRing, dial func(net.Conn)) (wire.Holder, error) {
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer ln.Close()
 	done := make(chan struct{})
@@ -47,7 +47,7 @@ func serve(server *trust.Ring, dial func(net.Conn)) (wire.Holder, error) {
 
 func TestWhoKnowsWhom(t *testing.T) {
 	ours, theirs := trusttest.New(t, secret), trusttest.New(t, []byte("that of another one"))
-	n1, fresh, web := ours.Node("n1"), trust.NewRing(secret, nil), ours.Key("web", wire.Rights{})
+	n1, fresh, web := ours.Node("n1"), trust.NewKeyRing(secret, nil), ours.Key("web", wire.Rights{})
 	good, ended := &wire.Token{Secret: [16]byte{1}}, &wire.Token{Secret: [16]byte{2}}
 	n1.Invite(good)
 	_, end := n1.Invite(ended)
@@ -55,7 +55,7 @@ func TestWhoKnowsWhom(t *testing.T) {
 	retired := trusttest.New(t, secret)
 	retired.Change(func(t *wire.Trust) { t.SecretRetired = true })
 	for name, test := range map[string]struct {
-		client, server *trust.Ring
+		client, server *trust.KeyRing
 		as             string // what each takes the other for
 		refusal        error
 	}{
@@ -63,14 +63,14 @@ func TestWhoKnowsWhom(t *testing.T) {
 		"a key":                            {web, n1, "web node:n1", nil},
 		"the secret":                       {fresh, n1, "secret secret", nil},
 		"a node, at a new one":             {n1, fresh, "secret secret", nil},
-		"a token":                          {trust.TokenRing(good), n1, "token token", nil},
-		"a token that is over":             {trust.TokenRing(ended), n1, "", ashlar.Auth},
+		"a token":                          {trust.TokenKeyRing(good), n1, "token token", nil},
+		"a token that is over":             {trust.TokenKeyRing(ended), n1, "", ashlar.Auth},
 		"a key, at a new node":             {web, fresh, "", ashlar.NotReady},
 		"a key of another cluster":         {theirs.Key("web", wire.Rights{}), n1, "", ashlar.Auth},
 		"a node of another cluster":        {theirs.Node("n2"), n1, "", ashlar.Auth},
 		"a server with a client's key":     {n1, web, "", ashlar.Auth},
 		"a server with the retired secret": {retired.Node("n1"), fresh, "", ashlar.NotReady},
-		"nothing":                          {trust.NewRing(nil, nil), n1, "", ashlar.Auth},
+		"nothing":                          {trust.NewKeyRing(nil, nil), n1, "", ashlar.Auth},
 	} {
 		var server wire.Holder
 		var refusal error
@@ -133,7 +133,7 @@ func TestDatesAreForOthers(t *testing.T) {
 	}
 	now := time.Now()
 	past, present, future := issue(now.AddDate(-10, 0, 0)), issue(now), issue(now.AddDate(10, 0, 0))
-	if _, err := serve(trust.NewRing(nil, past), func(c net.Conn) { _, _, _ = trust.NewRing(nil, future).Client(c) }); err != nil {
+	if _, err := serve(trust.NewKeyRing(nil, past), func(c net.Conn) { _, _, _ = trust.NewKeyRing(nil, future).Client(c) }); err != nil {
 		t.Error(err)
 	}
 	if past.Serves(now, nil) || future.Serves(now, nil) || present.Serves(now.AddDate(0, 9, 0), nil) || present.Serves(now, []string{"192.0.2.2"}) {
@@ -145,7 +145,7 @@ func TestDatesAreForOthers(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(trust.CertificateText(a.Certificate()))
 	for _, host := range hosts {
-		if _, err := trust.NewRing(nil, present).Certificate().Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: host}); err != nil {
+		if _, err := trust.NewKeyRing(nil, present).Certificate().Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: host}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -153,7 +153,7 @@ func TestDatesAreForOthers(t *testing.T) {
 
 func TestTheAuthorityOpensByItsSecretAlone(t *testing.T) {
 	a := must(trust.NewAuthority(ashlar.ClusterID{1}))
-	sealed := must(a.Seal(secret))
+	sealed := must(a.EncryptKey(secret))
 	if opened := must(trust.OpenAuthority(a.Certificate(), sealed, secret)); !bytes.Equal(must(opened.GrantKey()), must(a.GrantKey())) {
 		t.Error("it is another")
 	}

@@ -29,7 +29,7 @@ func (c *cluster) sender(file string) *sender {
 	c.Helper()
 	conf, err := client.LoadConfig(file)
 	c.check(err)
-	ring, err := trust.OpenRing(conf.Secret, conf.Key, nil, "")
+	ring, err := trust.OpenKeyRing(conf.Secret, conf.Key, nil, "")
 	c.check(err)
 	s := &sender{c: c}
 	s.rpc = rpc.NewClient(rpc.Identity{Cluster: conf.Cluster, Role: wire.RoleClient, Name: "sender", Incarnation: 1, Secret: conf.Secret, Ring: ring}, rpc.ClientOptions{})

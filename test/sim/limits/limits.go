@@ -80,7 +80,7 @@ var All = []Limit{
 	{"master/feature/volume", "eraseBatch", "int", 1, 4},
 	{"master", "reapMax", "int", 1, 4},
 	{"master", "releaseMax", "int", 1, 4},
-	{"master", "witnessedMax", "int", 1, 4},
+	{"master", "disconnectedMax", "int", 1, 4},
 	{"master/meta/lock", "doneMax", "int", 1, 8},
 	{"master/meta/placement", "CalmTime", duration, second, 10 * second},
 	{"master/meta/placement", "DamagedMax", "uint64", 1, 2},

@@ -367,7 +367,7 @@ func (l *Log) Truncate() error {
 	return l.o.FS.SyncDir(l.o.Dir)
 }
 
-// reusable tells whether a segment has the room of a new one: one that was written anew
+// reusable tells whether a segment has the space of a new one: one that was written anew
 // when the log was opened has less, one of a large entry more.
 func (l *Log) reusable(name string) bool {
 	st, err := l.o.FS.Stat(path.Join(l.o.Dir, name))

@@ -28,16 +28,16 @@ const (
 )
 
 type manager struct {
-	l             leader.Leader
-	allowanceTime time.Duration
+	l               leader.Leader
+	reservationTime time.Duration
 
 	searching chan struct{}                        // a mutex for users that a context can stop waiting for
 	users     map[namespace.ExtraPool]ashlar.Inode // that the last searches have found
 }
 
-// New returns the feature for one term. allowanceTime is how long a client may rely on a space reservation.
-func New(l leader.Leader, allowanceTime time.Duration) leader.Feature {
-	f := &manager{l: l, allowanceTime: allowanceTime, searching: make(chan struct{}, 1), users: map[namespace.ExtraPool]ashlar.Inode{}}
+// New returns the feature for one term. reservationTime is how long a client may rely on a space reservation.
+func New(l leader.Leader, reservationTime time.Duration) leader.Feature {
+	f := &manager{l: l, reservationTime: reservationTime, searching: make(chan struct{}, 1), users: map[namespace.ExtraPool]ashlar.Inode{}}
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.AssignPool{}, InSession: f.assign, Audit: audit.Event(assignEvent)},
@@ -69,7 +69,7 @@ func (f *manager) assign(ctx context.Context, by *rpc.Peer, o *wire.Operation) (
 		return "prepare the assignment of a pool", err
 	})
 	if err == nil && added {
-		err = f.l.Wait(ctx, nil, 2*f.allowanceTime)
+		err = f.l.Wait(ctx, nil, 2*f.reservationTime)
 	}
 	if err != nil {
 		return nil, err

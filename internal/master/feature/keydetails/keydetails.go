@@ -23,7 +23,7 @@ import (
 type Tracker struct {
 	l     leader.Leader
 	term  *leader.Term
-	ring  *trust.Ring
+	ring  *trust.KeyRing
 	peers func() []*rpc.Peer
 	uses  uses
 
@@ -34,7 +34,7 @@ type Tracker struct {
 }
 
 // New returns the Tracker of a term. peers lists the connections to this node.
-func New(l leader.Leader, ring *trust.Ring, peers func() []*rpc.Peer) *Tracker {
+func New(l leader.Leader, ring *trust.KeyRing, peers func() []*rpc.Peer) *Tracker {
 	return &Tracker{l: l, term: l.Term(), ring: ring, peers: peers}
 }
 
@@ -61,7 +61,7 @@ func (t *Tracker) Feature() leader.Feature {
 // list serves wire.ListKeyDetails.
 func (t *Tracker) list(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	after := r.Msg.(*wire.ListKeyDetails).After
-	t.noteConnections()
+	t.recordConnections()
 	return leader.QueryConfirmed(ctx, t.l, func(tx meta.Tx) (wire.Message, error) {
 		var stored []wire.KeyDetails
 		err := authority.ScanDetails(tx, after, func(d wire.KeyDetails) bool {

@@ -32,7 +32,7 @@ func (l *countingLeader) Change(ctx context.Context, f leader.Transaction) error
 }
 
 func newTracker(l leader.Leader) *Tracker {
-	return New(l, trust.NewRing(nil, nil), func() []*rpc.Peer { return nil })
+	return New(l, trust.NewKeyRing(nil, nil), func() []*rpc.Peer { return nil })
 }
 
 func check(t *testing.T, err error) {
@@ -87,7 +87,7 @@ func TestUsesAreStoredRarelyAndSurviveTheTerm(t *testing.T) {
 		for range time.Hour / storeEvery {
 			<-time.After(storeEvery)
 			check(t, tracker.revokeExpired(t.Context()))
-			tracker.Note(&wire.Holder{Kind: wire.HolderKey, ID: 7})
+			tracker.RecordUse(&wire.Holder{Kind: wire.HolderKey, ID: 7})
 			_, err := tracker.storeUses(t.Context())
 			check(t, err)
 		}

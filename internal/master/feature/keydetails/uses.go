@@ -55,8 +55,8 @@ func (u *uses) merge(stored []wire.KeyDetails, after wire.KeyRef) []wire.KeyDeta
 	return slices.SortedFunc(maps.Values(all), func(a, b wire.KeyDetails) int { return cmp.Compare(a.Key, b.Key) })
 }
 
-// Note records that a client or node uses its key now. It changes only the leader's memory.
-func (t *Tracker) Note(h *wire.Holder) {
+// RecordUse records that a client or node uses its key now. It changes only the leader's memory.
+func (t *Tracker) RecordUse(h *wire.Holder) {
 	if h.Kind != wire.HolderKey && h.Kind != wire.HolderNode {
 		return
 	}
@@ -68,13 +68,13 @@ func (t *Tracker) Note(h *wire.Holder) {
 	v.(*use).last.Store(t.now.Load())
 }
 
-// noteConnections counts an open connection as a use. The leader's node needs no connection.
-func (t *Tracker) noteConnections() {
+// recordConnections counts an open connection as a use. The leader's node needs no connection.
+func (t *Tracker) recordConnections() {
 	if own := t.ring.Credential(); own != nil {
-		t.Note(&own.Holder)
+		t.RecordUse(&own.Holder)
 	}
 	for _, p := range t.peers() {
-		t.Note(&p.Holder)
+		t.RecordUse(&p.Holder)
 	}
 }
 
@@ -89,7 +89,7 @@ func (t *Tracker) report(_ context.Context, r *rpc.Request) (wire.Message, error
 
 // storeUses commits a batch of the uses that are the first of this term, or much newer than the stored ones.
 func (t *Tracker) storeUses(ctx context.Context) (more bool, _ error) {
-	t.noteConnections()
+	t.recordConnections()
 	due := map[wire.KeyRef]int64{}
 	for k, v := range t.uses.byRef.Range {
 		if u := v.(*use); u.last.Load()-u.stored >= int64(storedLagMax) {

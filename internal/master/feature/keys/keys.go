@@ -28,7 +28,7 @@ import (
 type Manager struct {
 	l     leader.Leader
 	term  *leader.Term
-	ring  *trust.Ring
+	ring  *trust.KeyRing
 	peers func() []*rpc.Peer
 	nodes func(meta.Tx) ([]string, error)
 
@@ -40,7 +40,7 @@ type Manager struct {
 }
 
 // New returns the Manager of a term. peers lists the connections to this node, and nodes the names of all nodes.
-func New(l leader.Leader, ring *trust.Ring, peers func() []*rpc.Peer, nodes func(meta.Tx) ([]string, error)) *Manager {
+func New(l leader.Leader, ring *trust.KeyRing, peers func() []*rpc.Peer, nodes func(meta.Tx) ([]string, error)) *Manager {
 	return &Manager{l: l, term: l.Term(), ring: ring, peers: peers, nodes: nodes, reports: reports{byNode: map[string]report{}}}
 }
 
@@ -132,13 +132,13 @@ func (f *Manager) Load(tx meta.Tx) error {
 
 // open decrypts the keys of the CAs.
 func (t *trusted) open(s *authority.State, secret []byte) (err error) {
-	if t.authority, err = trust.OpenAuthority(s.Authority, s.Sealed, secret); err != nil {
+	if t.authority, err = trust.OpenAuthority(s.Authority, s.EncryptedKey, secret); err != nil {
 		return err
 	}
 	if t.trust.GrantKey, err = t.authority.GrantKey(); err != nil {
 		return err
 	}
-	if t.other, _ = trust.OpenAuthority(s.Other, s.OtherSealed, secret); t.other != nil { // continueRotation handles a failure
+	if t.other, _ = trust.OpenAuthority(s.Other, s.OtherEncryptedKey, secret); t.other != nil { // continueRotation handles a failure
 		t.trust.OtherGrantKey, err = t.other.GrantKey()
 	}
 	return err
@@ -189,12 +189,12 @@ func (f *Manager) ensureAuthority(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	sealed, err := a.Seal(f.ring.Secret())
+	encrypted, err := a.EncryptKey(f.ring.Secret())
 	if err != nil {
 		return err
 	}
 	return f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
-		if changed, err := authority.Found(tx, env.Now, a.Certificate(), sealed); !changed {
+		if changed, err := authority.Found(tx, env.Now, a.Certificate(), encrypted); !changed {
 			return "", err
 		}
 		f.founded.Store(true)

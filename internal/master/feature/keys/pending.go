@@ -19,13 +19,13 @@ import (
 
 // This file finds the nodes and clients for which a rotation waits.
 
-// settleMargin is the time that a running client needs to replace its connections and its session ticket.
-const settleMargin = 2 * time.Second
+// renewalMargin is the time that a running client needs to replace its connections and its session ticket.
+const renewalMargin = 2 * time.Second
 
-// settled reports whether every live session has had time to reach this leader in this phase, and to renew
+// allHadTime reports whether every live session has had time to reach this leader in this phase, and to renew
 // its credentials. A session that stays away longer than Dead has expired.
-func (f *Manager) settled(t *trusted) bool {
-	return f.term.Clock.Now().Sub(t.phaseBegan) >= f.term.Dead+settleMargin
+func (f *Manager) allHadTime(t *trusted) bool {
+	return f.term.Clock.Now().Sub(t.phaseBegan) >= f.term.Dead+renewalMargin
 }
 
 // getRotation serves wire.GetRotation.
@@ -44,7 +44,7 @@ func (f *Manager) getRotation(ctx context.Context, _ *rpc.Request) (wire.Message
 }
 
 func (f *Manager) rotationState(tx meta.Tx, t *trusted) (*wire.RotationState, error) {
-	s := &wire.RotationState{Phase: t.trust.Phase, Newest: t.trust.Newest(), Settled: f.settled(t)}
+	s := &wire.RotationState{Phase: t.trust.Phase, Newest: t.trust.Newest(), Settled: f.allHadTime(t)}
 	nodes, err := f.nodes(tx)
 	if err != nil {
 		return nil, err
@@ -144,7 +144,7 @@ func appendPendingKeys(pending []wire.Pending, holders map[string]renewal) []wir
 	return pending
 }
 
-// markSurvivors sets wire.Pending.Survives. A client before 0.16.0 never reads its key file again, but it
+// markSurvivors sets wire.Pending.Survives. A client of 0.15.0 never reads its key file again, but it
 // reads the file of its machine's node for each connection.
 func markSurvivors(pending []wire.Pending, holders map[string]renewal) {
 	for i, p := range pending {

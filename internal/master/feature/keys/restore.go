@@ -31,17 +31,17 @@ func (r *Restore) RepeatRotations(tx key.Tx) (note string, _ error) {
 	if err != nil {
 		return "", err
 	}
-	issuer, err := trust.OpenAuthority(s.Authority, s.Sealed, r.Secret)
+	issuer, err := trust.OpenAuthority(s.Authority, s.EncryptedKey, r.Secret)
 	if err != nil {
 		return "", ErrWrongSecret
 	}
-	other, _ := trust.OpenAuthority(s.Other, s.OtherSealed, r.Secret) // nil if there is none
+	other, _ := trust.OpenAuthority(s.Other, s.OtherEncryptedKey, r.Secret) // nil if there is none
 	current, finished := r.currentAuthority(s, issuer, other)
 	switch {
 	case bytes.Equal(current, s.Authority):
 		if finished && s.Phase == wire.RotationClients {
 			s.DiscardOther(tx, r.Now)
-			return "", reseal(tx, s, issuer.Secrets(r.Secret))
+			return "", reencrypt(tx, s, issuer.Secrets(r.Secret))
 		}
 		return "", nil
 	case other != nil && s.Phase == wire.RotationNodes && bytes.Equal(current, s.Other):
@@ -52,7 +52,7 @@ func (r *Restore) RepeatRotations(tx key.Tx) (note string, _ error) {
 		if s.Switch(tx, r.Now, bridge); finished {
 			s.DiscardOther(tx, r.Now)
 		}
-		return "", reseal(tx, s, other.Secrets(r.Secret))
+		return "", reencrypt(tx, s, other.Secrets(r.Secret))
 	}
 	return r.replaceAuthority(tx, s, current)
 }
@@ -84,18 +84,18 @@ func (r *Restore) replaceAuthority(tx key.Tx, s *authority.State, current []byte
 	if err != nil {
 		return "", err
 	}
-	sealed, err := next.Seal(r.Secret)
+	encrypted, err := next.EncryptKey(r.Secret)
 	if err != nil {
 		return "", err
 	}
-	s.Authority, s.Sealed, s.Bridges = current, nil, nil
-	s.Begin(tx, r.Now, next.Certificate(), sealed)
+	s.Authority, s.EncryptedKey, s.Bridges = current, nil, nil
+	s.Begin(tx, r.Now, next.Certificate(), encrypted)
 	s.Switch(tx, r.Now, nil)
 	note = "the metadata is older than the last `ashlar trust rotate`, so the cluster has a new certificate authority; " +
 		"give the output of `ashlar trust authority` to HTTPS clients and NFS clients with TLS, and "
 	if current != nil {
-		return note + "run `ashlar trust rotate` to finish the change", reseal(tx, s, r.Secret)
+		return note + "run `ashlar trust rotate` to finish the change", reencrypt(tx, s, r.Secret)
 	}
 	_, err = s.Finish(tx, r.Now)
-	return note + "create all client keys again, except S3 keys", errors.Join(err, reseal(tx, s, r.Secret))
+	return note + "create all client keys again, except S3 keys", errors.Join(err, reencrypt(tx, s, r.Secret))
 }

@@ -49,13 +49,13 @@ func (f *Manager) begin(ctx context.Context, t *trusted, by *rpc.Peer) error {
 	if err != nil {
 		return err
 	}
-	sealed, err := next.Seal(secret)
+	encrypted, err := next.EncryptKey(secret)
 	if err != nil {
 		return err
 	}
 	f.ring.AddSecret(secret)
 	return f.changePhase(ctx, t, by, func(tx meta.Tx, s *authority.State) ([]wire.Event, error) {
-		s.Begin(tx, f.term.ClusterTime(), next.Certificate(), sealed)
+		s.Begin(tx, f.term.ClusterTime(), next.Certificate(), encrypted)
 		return rotationEvent("started"), nil
 	})
 }
@@ -104,7 +104,7 @@ func (f *Manager) forceRotation(ctx context.Context, r *rpc.Request) (wire.Messa
 	if m.Phase == wire.RotationNone || t.trust.Phase != m.Phase || !bytes.Equal(t.trust.Newest(), m.Newest) {
 		return nil, nil
 	}
-	if !f.settled(t) || t.trust.Phase == wire.RotationNodes && t.other == nil {
+	if !f.allHadTime(t) || t.trust.Phase == wire.RotationNodes && t.other == nil {
 		return nil, ashlar.E("force the rotation", ashlar.NotReady, "", errors.New("running nodes and clients are still renewing their certificates"))
 	}
 	masters, err := f.l.Masters(ctx)
@@ -132,7 +132,7 @@ func (f *Manager) endPhase(ctx context.Context, t *trusted, by *rpc.Peer) error 
 		return f.changePhase(ctx, t, by, func(tx meta.Tx, s *authority.State) ([]wire.Event, error) {
 			events, err := f.finish(tx, s)
 			// A process that had not heard of the switch may have stored a secret since then.
-			return events, errors.Join(err, reseal(tx, s, t.authority.Secrets(f.ring.Secret())))
+			return events, errors.Join(err, reencrypt(tx, s, t.authority.Secrets(f.ring.Secret())))
 		})
 	}
 	bridge, err := t.authority.Bridge(t.other)
@@ -142,7 +142,7 @@ func (f *Manager) endPhase(ctx context.Context, t *trusted, by *rpc.Peer) error 
 	secret := t.other.Secrets(f.ring.Secret())
 	return f.changePhase(ctx, t, by, func(tx meta.Tx, s *authority.State) ([]wire.Event, error) {
 		s.Switch(tx, f.term.ClusterTime(), bridge)
-		return rotationEvent("switched to the new certificate authority and secret"), reseal(tx, s, secret)
+		return rotationEvent("switched to the new certificate authority and secret"), reencrypt(tx, s, secret)
 	})
 }
 
@@ -159,9 +159,9 @@ func (f *Manager) finish(tx meta.Tx, s *authority.State) (events []wire.Event, _
 	return append(events, rotationEvent("finished")...), err
 }
 
-// reseal encrypts the stored secrets with the current cluster secret. It leaves published images for the end
-// of the rotation, because clients before 0.16.0 derive the lock of a fence from the ciphertext (I-7).
-func reseal(tx key.Tx, s *authority.State, secret []byte) error {
+// reencrypt encrypts the stored secrets with the current cluster secret. It leaves published images for the end
+// of the rotation, because clients of 0.15.0 derive the lock of a fence from the ciphertext (I-7).
+func reencrypt(tx key.Tx, s *authority.State, secret []byte) error {
 	for _, kind := range vault.RecordKinds {
 		if kind.IdentifiedByCiphertext() && s.Phase != wire.RotationNone {
 			continue

@@ -58,7 +58,7 @@ func (w *world) check(err error) {
 
 // elect starts the term of a master that has some secrets.
 func (w *world) elect(secret []byte) {
-	w.f = New(w, trust.NewRing(secret, nil), func() []*rpc.Peer { return w.peers }, func(meta.Tx) ([]string, error) { return []string{"n1"}, nil })
+	w.f = New(w, trust.NewKeyRing(secret, nil), func() []*rpc.Peer { return w.peers }, func(meta.Tx) ([]string, error) { return []string{"n1"}, nil })
 	w.check(w.Read(w.f.Load))
 }
 
@@ -115,7 +115,7 @@ func TestALeaderWithoutTheNewSecretStartsTheRotationAgain(t *testing.T) {
 		w.advance(wire.RotationNone)
 		s, err := leader.Query(w, func(tx meta.Tx) (*authority.State, error) { return authority.Load(tx) })
 		w.check(err)
-		if _, err := trust.OpenAuthority(s.Authority, s.Sealed, firstSecret); err == nil {
+		if _, err := trust.OpenAuthority(s.Authority, s.EncryptedKey, firstSecret); err == nil {
 			t.Error("the old secret decrypts the new CA")
 		}
 	})
@@ -295,7 +295,7 @@ func TestARestoreNeverBringsBackAReplacedCA(t *testing.T) {
 				if known := remembered || step > 0; s.Accepts(w.trust().Authority) != known {
 					t.Errorf("step %d, remembered %v: the current certificates are valid: %v", step, remembered, !known)
 				}
-				if _, err := trust.OpenAuthority(s.Authority, s.Sealed, vault.Parse(r.Secret).Current); err != nil {
+				if _, err := trust.OpenAuthority(s.Authority, s.EncryptedKey, vault.Parse(r.Secret).Current); err != nil {
 					t.Errorf("step %d, remembered %v: %v", step, remembered, err)
 				}
 			}

@@ -56,7 +56,7 @@ func (f *Manager) syncTrust(ctx context.Context, r *rpc.Request) (wire.Message, 
 	if err := f.ensureAuthority(ctx); err != nil {
 		return nil, err
 	}
-	if err := f.noteReport(ctx, r.Peer, m); err != nil {
+	if err := f.recordReport(ctx, r.Peer, m); err != nil {
 		return nil, err
 	}
 	if err := f.awaitChange(ctx, m.Version); err != nil {
@@ -65,8 +65,8 @@ func (f *Manager) syncTrust(ctx context.Context, r *rpc.Request) (wire.Message, 
 	return f.updateFor(ctx, r.Peer)
 }
 
-// noteReport records which certificate a node or client has stored.
-func (f *Manager) noteReport(ctx context.Context, p *rpc.Peer, m *wire.SyncTrust) error {
+// recordReport records which certificate a node or client has stored.
+func (f *Manager) recordReport(ctx context.Context, p *rpc.Peer, m *wire.SyncTrust) error {
 	if err := f.checkPeer(p); err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (f *Manager) noteReport(ctx context.Context, p *rpc.Peer, m *wire.SyncTrust
 		return err
 	}
 	return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		return "certificate stored", authority.NoteRenewal(tx, m.Stored, p.Holder.ID, authority.Stored)
+		return "certificate stored", authority.RecordRenewal(tx, m.Stored, p.Holder.ID, authority.Stored)
 	})
 }
 
@@ -196,7 +196,7 @@ func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority
 		}
 		added, err := authority.Add(tx, &k)
 		if err == nil {
-			err = authority.NoteRenewal(tx, by.Certificate(), k.Holder.ID, progress)
+			err = authority.RecordRenewal(tx, by.Certificate(), k.Holder.ID, progress)
 		}
 		if !added || err != nil {
 			return nil, err

@@ -28,10 +28,10 @@ type gate struct {
 	cleanup bool
 }
 
-// ForCuts returns the leader that must send freezes and truncations. Its Call first waits for the archive.
-func (a *Archiver) ForCuts() leader.Leader { return gate{a.l, a, false} }
+// ForLayerChanges returns the leader that must send freezes and truncations. Its Call first waits for the archive.
+func (a *Archiver) ForLayerChanges() leader.Leader { return gate{a.l, a, false} }
 
-// ForCleanup is ForCuts for merges and deletions. Its Call also fails while cleanup is held.
+// ForCleanup is ForLayerChanges for merges and deletions. Its Call also fails while cleanup is held.
 func (a *Archiver) ForCleanup() leader.Leader { return gate{a.l, a, true} }
 
 var errCleanupHeld = ashlar.E("free space", ashlar.NotReady, "", errors.New("cleanup is held after a metadata restore"))

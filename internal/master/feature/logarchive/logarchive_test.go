@@ -100,7 +100,7 @@ func (c *cluster) Call(_ context.Context, addr string, request, reply wire.Messa
 // truncate commits an entry and sends its request. It returns the delay, and whether the entry was archived by then.
 func (c *cluster) truncate() (delay time.Duration, archived bool) {
 	index, began := c.applied.Add(1), time.Now()
-	c.ok(c.a.ForCuts().Call(c.t.Context(), "primary", &wire.Cut{}, &wire.Empty{}))
+	c.ok(c.a.ForLayerChanges().Call(c.t.Context(), "primary", &wire.Cut{}, &wire.Empty{}))
 	p := c.a.Positions()
 	_, newest := backupfile.FindLogs(c.t.Context(), c.Call, addrs).Extent(0, 10)
 	if p.Required.Index != index || p.Unarchived != (newest < index) {

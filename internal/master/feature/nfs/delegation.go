@@ -23,8 +23,8 @@ func (f *Manager) RecallDelegations(ctx context.Context, inos []ashlar.Inode) er
 	return f.delegations.Await(ctx, f.l, inos)
 }
 
-// putNotes serves wire.PutNotes, which may return delegations.
-func (f *Manager) putNotes(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
+// putEntries serves wire.PutNotes, which may return delegations.
+func (f *Manager) putEntries(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
 	reply, err := f.l.Evaluate(ctx, by, o, nil)
 	if err == nil {
 		f.delegations.Returned()
@@ -34,7 +34,7 @@ func (f *Manager) putNotes(ctx context.Context, by *rpc.Peer, o *wire.Operation)
 
 // watchDelegations serves wire.WatchDelegations.
 func (f *Manager) watchDelegations(ctx context.Context, _ *rpc.Peer, o *wire.Operation) (wire.Message, error) {
-	ctx, end := f.term.WithTimeout(ctx, tenantsWait)
+	ctx, end := f.term.WithTimeout(ctx, watchWait)
 	defer end()
 	return f.delegations.Watch(ctx, o.Session), nil
 }

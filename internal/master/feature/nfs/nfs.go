@@ -1,4 +1,4 @@
-// Package nfs manages the records of NFS clients, which the protocol calls tenants, and their read delegations.
+// Package nfs manages the records of NFS clients and their read delegations.
 package nfs
 
 import (
@@ -24,9 +24,9 @@ const (
 	LeaseTime = 90 * time.Second
 	// SweepEvery is how often the leader checks for expired client records.
 	SweepEvery = 5 * time.Second
-	// findWait limits FindTenant, and tenantsWait limits the watch requests.
-	findWait    = time.Second
-	tenantsWait = 30 * time.Second
+	// findWait limits FindTenant, and watchWait limits the watch requests.
+	findWait  = time.Second
+	watchWait = 30 * time.Second
 )
 
 // Manager tracks NFS clients during one term.
@@ -39,7 +39,7 @@ type Manager struct {
 	// Only expireClients uses these fields.
 	swept    clock.Time
 	unhosted map[wire.Turn]clock.Time // since when each record has had no gateway
-	lapsed   map[wire.Lapse]lapsedClient
+	expired  map[wire.Lapse]expiredClient
 }
 
 // New returns the Manager of a term.
@@ -57,7 +57,7 @@ func (f *Manager) Feature() leader.Feature {
 			{Request: &wire.LeaveTenant{}, InSession: f.releaseClient, Audit: audit.None},
 			{Request: &wire.ClearTenant{}, InSession: f.releaseClient, Audit: audit.Evicted},
 			{Request: &wire.LabelTenant{}, Audit: audit.Displaced},
-			{Request: &wire.PutNotes{}, InSession: f.putNotes, Audit: audit.None, Wakes: &f.term.Wakeups.Closed},
+			{Request: &wire.PutNotes{}, InSession: f.putEntries, Audit: audit.None, Wakes: &f.term.Wakeups.Closed},
 			{Request: &wire.Delegate{}, InSession: f.delegate, Audit: audit.None},
 			{Request: &wire.WatchDelegations{}, InSession: f.watchDelegations},
 			{Request: &wire.CountDelegations{}, Serve: f.countDelegations},
@@ -81,7 +81,7 @@ func (f *Manager) findClient(ctx context.Context, by *rpc.Peer, o *wire.Operatio
 
 // watchClients tells a gateway which of its records other gateways want.
 func (f *Manager) watchClients(ctx context.Context, _ *rpc.Peer, o *wire.Operation) (wire.Message, error) {
-	ctx, cancel := f.term.WithTimeout(ctx, tenantsWait)
+	ctx, cancel := f.term.WithTimeout(ctx, watchWait)
 	defer cancel()
 	return f.wanted.Watch(ctx, o.Session, o.Body.(*wire.WatchTenants).Known.Turns), nil
 }
@@ -98,35 +98,35 @@ func (f *Manager) releaseClient(ctx context.Context, by *rpc.Peer, o *wire.Opera
 // SessionEnded wakes the gateways that wait for the records of a session.
 func (f *Manager) SessionEnded(id ashlar.SessionID) { f.wanted.Left(id, 0) }
 
-// expireClients ends the leases of records that have had no gateway for LeaseTime, and sweeps the lapsed records.
+// expireClients ends the leases of records that have had no gateway for LeaseTime, and sweeps the expired records.
 func (f *Manager) expireClients(ctx context.Context) error {
 	now, before := f.term.Clock.Now(), f.unhosted
 	if now.Sub(f.swept) > 3*SweepEvery { // the leader was stalled, so gateways may have been unable to take records
 		before = nil
 	}
-	all, err := leader.Query(f.l, func(tx meta.Tx) ([]*wire.Tenant, error) { return meta.Tenants(tx).List(0, math.MaxInt) })
+	all, err := leader.Query(f.l, func(tx meta.Tx) ([]*wire.Tenant, error) { return meta.NFSClients(tx).List(0, math.MaxInt) })
 	if err != nil {
 		return err
 	}
 	f.swept, f.unhosted = now, map[wire.Turn]clock.Time{}
-	lapsed := map[wire.Turn]bool{}
-	for lapse := range f.lapsed {
-		lapsed[lapse.Turn] = true
+	expired := map[wire.Turn]bool{}
+	for expiry := range f.expired {
+		expired[expiry.Turn] = true
 	}
 	var first error
 	for _, x := range all {
 		switch since, seen := before[x.Turn]; {
-		case x.Host != 0 || lapsed[x.Turn]:
+		case x.Host != 0 || expired[x.Turn]:
 		case !seen:
 			f.unhosted[x.Turn] = now
 		case now.Sub(since) < LeaseTime:
 			f.unhosted[x.Turn] = since
 		default: // the transaction does nothing if a gateway has taken the record meanwhile
 			first = cmp.Or(first, leader.ChangeUntilDone(ctx, f.l, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
-				return meta.ExpireTenant(tx, env, x.Turn)
+				return meta.ExpireNFSClient(tx, env, x.Turn)
 			}))
 		}
 	}
-	f.lapsed, err = f.sweepLapsed(ctx, f.lapsed)
+	f.expired, err = f.sweepExpired(ctx, f.expired)
 	return cmp.Or(first, err)
 }

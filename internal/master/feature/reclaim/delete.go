@@ -37,8 +37,8 @@ type recentDeletions struct {
 	overflow bool // some layers did not fit
 }
 
-// note adds the layers that some applied writes have queued.
-func (d *recentDeletions) note(ops []kv.Op) {
+// record adds the layers that some applied writes have queued.
+func (d *recentDeletions) record(ops []kv.Op) {
 	for i := range ops {
 		if layer, ok := key.DeletionOf(ops[i].Key); ok && !ops[i].Delete {
 			d.add(layer)

@@ -12,7 +12,7 @@ import (
 func TestWhatComesIntoTheQueueOfDeletionsIsNoted(t *testing.T) {
 	var d recentDeletions
 	layer := func(n uint64) ashlar.LayerID { return ashlar.InPartition[ashlar.LayerID](key.VolumePartition, n) }
-	d.note([]kv.Op{
+	d.record([]kv.Op{
 		{Key: key.Deletion(layer(9)), Value: []byte{1}}, {Key: key.Orphan(4), Value: []byte{1}},
 		{Key: key.Deletion(layer(3)), Value: []byte{1}}, {Key: key.Deletion(layer(9)), Value: []byte{1}},
 		{Key: key.Deletion(layer(5)), Delete: true},
@@ -24,7 +24,7 @@ func TestWhatComesIntoTheQueueOfDeletionsIsNoted(t *testing.T) {
 		t.Errorf("noted %v again", got)
 	}
 	for n := range uint64(recentMax + 1) {
-		d.note([]kv.Op{{Key: key.Deletion(layer(n)), Value: []byte{1}}})
+		d.record([]kv.Op{{Key: key.Deletion(layer(n)), Value: []byte{1}}})
 	}
 	if got, all := d.take(); len(got) != recentMax || !all {
 		t.Errorf("noted %d of %d, and more: %v", len(got), recentMax+1, all)

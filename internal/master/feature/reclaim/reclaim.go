@@ -48,7 +48,7 @@ func (f *Reclaimer) Feature() leader.Feature {
 }
 
 // Applied must be called with all applied writes, including those whose proposer has received an error.
-func (f *Reclaimer) Applied(ops []kv.Op) { f.queued.note(ops) }
+func (f *Reclaimer) Applied(ops []kv.Op) { f.queued.record(ops) }
 
 // cleanupPrimaryOf is leader.Primary for deletions and merges. The address is empty while they must wait.
 func (f *Reclaimer) cleanupPrimaryOf(id ashlar.PGID) (g *placement.Group, addr string, gone bool) {

@@ -32,7 +32,7 @@ type Watcher struct {
 
 	mu       sync.Mutex
 	revision uint64 // of the state that is applied
-	floor    uint64 // recent has every change above it
+	lowWater uint64 // recent has every change above it
 	recent   []changedDocument
 	next     chan struct{} // closed at the next change
 }
@@ -61,7 +61,7 @@ func (d *Watcher) Feature() leader.Feature {
 func (d *Watcher) load(tx meta.Tx) (err error) {
 	d.next = make(chan struct{})
 	d.revision, err = document.Revision(tx)
-	d.floor = d.revision
+	d.lowWater = d.revision
 	return err
 }
 
@@ -79,7 +79,7 @@ func (d *Watcher) Applied(tx meta.Tx, ops []kv.Op) error {
 		}
 	}
 	if n := len(d.recent) - recentMax; n > 0 {
-		d.floor = d.recent[n-1].revision
+		d.lowWater = d.recent[n-1].revision
 		d.recent = append([]changedDocument(nil), d.recent[n:]...)
 	}
 	d.revision = revision
@@ -94,7 +94,7 @@ func (d *Watcher) Applied(tx meta.Tx, ops []kv.Op) error {
 func (d *Watcher) since(prefix string, revision uint64) (changed bool, now uint64, next <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if revision < d.floor {
+	if revision < d.lowWater {
 		return true, d.revision, d.next
 	}
 	for i := len(d.recent) - 1; i >= 0 && d.recent[i].revision > revision; i-- {
@@ -128,7 +128,7 @@ func (d *Watcher) watchDocuments(ctx context.Context, r *rpc.Request) (wire.Mess
 func (d *Watcher) namesSince(prefix string, revision uint64) (*wire.DocumentNames, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r := &wire.DocumentNames{Revision: d.revision, All: revision < d.floor}
+	r := &wire.DocumentNames{Revision: d.revision, All: revision < d.lowWater}
 	for i := len(d.recent) - 1; !r.All && i >= 0 && d.recent[i].revision > revision; i-- {
 		if name := d.recent[i].name; strings.HasPrefix(name, prefix) {
 			r.Names = append(r.Names, name)

@@ -6,7 +6,7 @@ import (
 
 func TestWhoComesBackLateIsToldThatSomethingChanged(t *testing.T) {
 	t.Parallel()
-	d := Watcher{revision: 2000, floor: 900, recent: []changedDocument{{950, "a"}, {2000, "b"}}}
+	d := Watcher{revision: 2000, lowWater: 900, recent: []changedDocument{{950, "a"}, {2000, "b"}}}
 	for _, q := range []struct {
 		prefix   string
 		revision uint64

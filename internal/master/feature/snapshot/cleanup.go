@@ -93,7 +93,7 @@ func (f *manager) rollBack(ctx context.Context, volume ashlar.VolumeID) error {
 			return err
 		}
 		if step == snapshot.RollbackWaiting {
-			f.term.Wakeups.Cuts.Notify()
+			f.term.Wakeups.LayerChanges.Notify()
 			if err := f.l.Wait(ctx, nil, leader.RetryPause); err != nil {
 				return err
 			}

@@ -18,10 +18,10 @@ const capacityExact = 512
 
 // Tracker implements meta.Space, meta.Placer and namespace.Spreader for one term.
 type Tracker struct {
-	l           leader.Leader
-	term        *leader.Term
-	reclaimable func(pool uint32) uint64
-	allowances  allowances
+	l            leader.Leader
+	term         *leader.Term
+	reclaimable  func(pool uint32) uint64
+	reservations reservations
 
 	// Published values never change.
 	table      atomic.Pointer[placement.Table]

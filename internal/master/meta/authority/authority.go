@@ -18,20 +18,20 @@ import (
 
 // State is the record of the authority. Its Version is 0 while there is none.
 type State struct {
-	wire.Trust         // without the grant keys
-	Sealed      []byte // the authority's key
-	OtherSealed []byte // the key of Other; empty if a restore has lost it
-	Keys        uint32 // how many there are, revoked ones too
+	wire.Trust               // without the grant keys
+	EncryptedKey      []byte // the authority's key
+	OtherEncryptedKey []byte // the key of Other; empty if a restore has lost it
+	Keys              uint32 // how many there are, revoked ones too
 }
 
 func (s *State) Fields(c *wire.Codec) {
 	rotated := key.Extended(c, s.Phase != wire.RotationNone || len(s.Bridges) > 0)
 	s.Trust.Fields(c)
-	wire.Blob(c, &s.Sealed, wire.KeyBytesMax)
+	wire.Blob(c, &s.EncryptedKey, wire.KeyBytesMax)
 	wire.U32(c, &s.Keys)
 	if rotated {
 		s.Rotation.Fields(c)
-		wire.Blob(c, &s.OtherSealed, wire.KeyBytesMax)
+		wire.Blob(c, &s.OtherEncryptedKey, wire.KeyBytesMax)
 	}
 }
 
@@ -58,12 +58,12 @@ func (s *State) publish(tx key.Tx, now int64) {
 }
 
 // Found makes an authority the cluster's, unless that has one.
-func Found(tx key.Tx, now int64, certificate, sealed []byte) (changed bool, err error) {
+func Found(tx key.Tx, now int64, certificate, encrypted []byte) (changed bool, err error) {
 	s, err := Load(tx)
 	if err != nil || s.Version != 0 {
 		return false, err
 	}
-	s.Authority, s.Sealed, s.EncryptData = certificate, sealed, true
+	s.Authority, s.EncryptedKey, s.EncryptData = certificate, encrypted, true
 	s.publish(tx, now)
 	return true, nil
 }

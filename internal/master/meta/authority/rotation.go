@@ -26,8 +26,8 @@ func RenewalOf(tx key.Tx, id wire.KeyID) (Renewal, error) {
 	return Renewal(n), err
 }
 
-// NoteRenewal records the progress of a key, if authority is the new CA of a rotation.
-func NoteRenewal(tx key.Tx, authority []byte, id wire.KeyID, r Renewal) error {
+// RecordRenewal records the progress of a key, if authority is the new CA of a rotation.
+func RecordRenewal(tx key.Tx, authority []byte, id wire.KeyID, r Renewal) error {
 	s, err := Load(tx)
 	if err != nil || s.Phase == wire.RotationNone || !bytes.Equal(s.Newest(), authority) {
 		return err
@@ -40,16 +40,16 @@ func NoteRenewal(tx key.Tx, authority []byte, id wire.KeyID, r Renewal) error {
 }
 
 // Begin makes the nodes accept a new CA. It replaces the new CA of an unfinished first phase.
-func (s *State) Begin(tx key.Tx, now int64, certificate, sealed []byte) {
+func (s *State) Begin(tx key.Tx, now int64, certificate, encrypted []byte) {
 	deleteAll(tx, key.KindRenewal)
-	s.Phase, s.Other, s.OtherSealed = wire.RotationNodes, certificate, sealed
+	s.Phase, s.Other, s.OtherEncryptedKey = wire.RotationNodes, certificate, encrypted
 	s.publish(tx, now)
 }
 
 // Switch makes the new CA the one that issues certificates. The old CA stays valid. bridge may be nil.
 func (s *State) Switch(tx key.Tx, now int64, bridge []byte) {
 	s.Authority, s.Other = s.Other, s.Authority
-	s.Sealed, s.OtherSealed = s.OtherSealed, s.Sealed
+	s.EncryptedKey, s.OtherEncryptedKey = s.OtherEncryptedKey, s.EncryptedKey
 	if bridge != nil {
 		s.Bridges = slices.Concat([][]byte{bridge}, s.Bridges[:min(len(s.Bridges), wire.BridgesMax-1)])
 	}
@@ -79,7 +79,7 @@ func (s *State) Finish(tx key.Tx, now int64) (revoked []wire.Holder, _ error) {
 // DiscardOther ends a rotation, and keeps only the CA that issues certificates.
 func (s *State) DiscardOther(tx key.Tx, now int64) {
 	deleteAll(tx, key.KindRenewal)
-	s.Phase, s.Other, s.OtherSealed = wire.RotationNone, nil, nil
+	s.Phase, s.Other, s.OtherEncryptedKey = wire.RotationNone, nil, nil
 	s.publish(tx, now)
 }
 

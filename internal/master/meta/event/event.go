@@ -3,7 +3,7 @@
 //
 // The time of day decides nothing. The log has its own age, in hours, which leaders count
 // as they pass, so a clock that is years off neither empties it nor keeps it for ever. Each
-// source has its own room, so whoever floods the log pushes out nobody else's events.
+// source has its own space, so whoever floods the log pushes out nobody else's events.
 //
 // Like all of meta it is pure, and holds no state beside the Tx.
 package event
@@ -21,9 +21,9 @@ import (
 const (
 	// KeepHours is how long an event is kept.
 	KeepHours = 90 * 24
-	// roomShared is the bytes that each of the named sources has, roomKey those of a key.
-	roomShared = 16 << 20
-	roomKey    = 1 << 20
+	// sharedCapacity is the bytes that each of the named sources has, keyCapacity those of a key.
+	sharedCapacity = 16 << 20
+	keyCapacity    = 1 << 20
 	// sizeMin is what an event counts for at least, which bounds their number.
 	sizeMin = 256
 	// addMax is about the most bytes of one Add: it shares a log entry with the largest
@@ -33,7 +33,7 @@ const (
 	nonces = 1024
 )
 
-// Source is whose room an event takes: one of those below, or the wire.KeyID of a key that
+// Source is whose space an event takes: one of those below, or the wire.KeyID of a key that
 // does not administer.
 type Source uint64
 
@@ -41,14 +41,14 @@ type Source uint64
 const (
 	Cluster        Source = iota
 	Administrators        // the secret, nodes, and keys that administer
-	Programs              // what any client can cause at any rate: lost sessions, documents of its own, logins
+	Programs              // what any client can cause at any rate: expired sessions, documents of its own, logins
 )
 
-func (s Source) room() uint64 {
+func (s Source) capacity() uint64 {
 	if s <= Programs {
-		return roomShared
+		return sharedCapacity
 	}
-	return roomKey
+	return keyCapacity
 }
 
 // head is what is kept of the log as a whole.
@@ -135,7 +135,7 @@ func (l Log) Add(events ...wire.Event) error {
 			break
 		}
 	}
-	for u.Bytes > l.Source.room() {
+	for u.Bytes > l.Source.capacity() {
 		u.remove(l.Tx, l.Source)
 	}
 	key.Store(l.Tx, key.Source(uint64(l.Source)), &u)

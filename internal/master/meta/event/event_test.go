@@ -35,7 +35,7 @@ func TestAKeyThatFloodsPushesOutOnlyItsOwn(t *testing.T) {
 	for _, s := range []Source{Cluster, Administrators, 77} {
 		check(t, Log{Tx: tx, Source: s}.Add(wire.Event{Kind: "before"}))
 	}
-	const most = roomKey / sizeMin
+	const most = keyCapacity / sizeMin
 	flood := Log{Tx: tx, Source: 1 << 63, By: wire.Actor{Key: "laptop"}}
 	for range most + 500 {
 		check(t, flood.Add(wire.Event{}))
@@ -48,7 +48,7 @@ func TestAKeyThatFloodsPushesOutOnlyItsOwn(t *testing.T) {
 		check(t, flood.Add(wire.Event{What: strings.Repeat("x", wire.EventTextMax)}))
 		tx.Commit()
 	}
-	if n := len(list(t, tx, wire.ListEvents{Key: "laptop"})); n > roomKey/wire.EventTextMax || tx.Len() != 2*(n+3)+5 {
+	if n := len(list(t, tx, wire.ListEvents{Key: "laptop"})); n > keyCapacity/wire.EventTextMax || tx.Len() != 2*(n+3)+5 {
 		t.Errorf("it has %d large ones, the state %d keys", n, tx.Len())
 	}
 	if n := len(list(t, tx, wire.ListEvents{Kinds: []string{"before"}})); n != 3 {

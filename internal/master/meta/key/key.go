@@ -48,61 +48,61 @@ type Kind uint8
 
 // Kinds in partition 0.
 const (
-	KindCluster      Kind = 0x01 // identity of the cluster
-	KindCounter      Kind = 0x02 // next id of a sort; in every partition
-	KindTime         Kind = 0x03 // last operation time
-	KindMaster       Kind = 0x04 // a master's name and vote by member id
-	KindTerm         Kind = 0x05 // term of a leader -> its first index and nonce
-	KindPositions    Kind = 0x06 // present once a chunkserver has asked for a position
-	KindLockTerms    Kind = 0x07 // obsolete; a migration deletes it
-	KindBackup       Kind = 0x08 // settings and result of metadata backups
-	KindRestore      Kind = 0x09 // the last restore of the metadata
-	KindChanged      Kind = 0x0a // number -> a file that the last restore found changed
-	KindUnlisted     Kind = 0x0b // present if client keys without a record count as revoked
-	KindSummaryTerms Kind = 0x0f // obsolete; a migration deletes it
-	KindSession      Kind = 0x10 // a session
-	KindSessionNonce Kind = 0x11 // incarnation and nonce of an open -> session
-	KindResult       Kind = 0x12 // kept result of an operation (I-3)
-	KindFence        Kind = 0x13 // a lost session by fence revision (I-7)
-	KindSessionEnd   Kind = 0x14 // sessions to be swept away
-	KindTenant       Kind = 0x15 // a client of gateways
-	KindTenantName   Kind = 0x16 // address and name -> tenant
-	KindNote         Kind = 0x17 // tenant, key -> what its host keeps
-	KindSessionKey   Kind = 0x18 // session -> the key that it was opened with
-	KindLapse        Kind = 0x1c // tenant -> since when its client's lease has lapsed
-	KindDelegating   Kind = 0x1f // obsolete; a migration deletes it
-	KindPool         Kind = 0x20
-	KindPoolName     Kind = 0x21 // name -> pool
-	KindNode         Kind = 0x22
-	KindNodeName     Kind = 0x23 // name -> node
-	KindDisk         Kind = 0x24
-	KindDiskUUID     Kind = 0x25 // uuid -> disk
-	KindGroup        Kind = 0x26 // placement group
-	KindDiskGroup    Kind = 0x27 // disk, group: it has a member there
-	KindPoolGroup    Kind = 0x28 // pool, group
-	KindPoolVolume   Kind = 0x29 // pool, volume: written by namespace
-	KindNodeUUID     Kind = 0x2a // uuid of a data directory -> node
-	KindNodeDisk     Kind = 0x2b // node, disk
-	KindPlacement    Kind = 0x2c // placement's own scalars, by number
-	KindUpToDate     Kind = 0x2d // group -> members outside the in-sync set that missed no change
-	KindTracking     Kind = 0x2e // node -> its incarnations that report changes
-	KindGrowth       Kind = 0x2f // pool -> history of its free space
-	KindVolume       Kind = 0x30
-	KindVolumeName   Kind = 0x31 // name -> volume
-	KindCondition    Kind = 0x32 // name -> what the event log has last said of it
-	KindEvents       Kind = 0x33 // last number and age of the event log
-	KindEvent        Kind = 0x34
-	KindSource       Kind = 0x35 // source -> what its events take
-	KindSourceEvent  Kind = 0x36 // source, event
-	KindHolderName   Kind = 0x37 // name -> key of a client
-	KindName         Kind = 0x38 // name of a lock -> who holds it, value block
-	KindNamer        Kind = 0x39 // session, name of a lock: the session holds it
-	KindDocument     Kind = 0x3a // name -> version, value
-	KindDocuments    Kind = 0x3b // revision and number of documents
-	KindAuthority    Kind = 0x3c // the authority and its switches
-	KindHolder       Kind = 0x3d // key of a client or node
-	KindBucket       Kind = 0x3e // name -> an S3 bucket
-	KindUptime       Kind = 0x3f // the clock that bounds retention periods
+	KindCluster       Kind = 0x01 // identity of the cluster
+	KindCounter       Kind = 0x02 // next id of a sort; in every partition
+	KindTime          Kind = 0x03 // last operation time
+	KindMaster        Kind = 0x04 // a master's name and vote by member id
+	KindTerm          Kind = 0x05 // term of a leader -> its first index and nonce
+	KindPositions     Kind = 0x06 // present once a chunkserver has asked for a position
+	KindLockTerms     Kind = 0x07 // obsolete; a migration deletes it
+	KindBackup        Kind = 0x08 // settings and result of metadata backups
+	KindRestore       Kind = 0x09 // the last restore of the metadata
+	KindChanged       Kind = 0x0a // number -> a file that the last restore found changed
+	KindUnlisted      Kind = 0x0b // present if client keys without a record count as revoked
+	KindSummaryTerms  Kind = 0x0f // obsolete; a migration deletes it
+	KindSession       Kind = 0x10 // a session
+	KindSessionNonce  Kind = 0x11 // incarnation and nonce of an open -> session
+	KindResult        Kind = 0x12 // kept result of an operation (I-3)
+	KindFence         Kind = 0x13 // an expired session by fence revision (I-7)
+	KindSessionEnd    Kind = 0x14 // sessions to be swept away
+	KindNFSClient     Kind = 0x15 // a client of gateways
+	KindNFSClientName Kind = 0x16 // address and name -> NFS client
+	KindNFSEntry      Kind = 0x17 // NFS client, key -> what its host keeps
+	KindSessionKey    Kind = 0x18 // session -> the key that it was opened with
+	KindLeaseExpiry   Kind = 0x1c // NFS client -> when its lease expired
+	KindDelegating    Kind = 0x1f // obsolete; a migration deletes it
+	KindPool          Kind = 0x20
+	KindPoolName      Kind = 0x21 // name -> pool
+	KindNode          Kind = 0x22
+	KindNodeName      Kind = 0x23 // name -> node
+	KindDisk          Kind = 0x24
+	KindDiskUUID      Kind = 0x25 // uuid -> disk
+	KindGroup         Kind = 0x26 // placement group
+	KindDiskGroup     Kind = 0x27 // disk, group: it has a member there
+	KindPoolGroup     Kind = 0x28 // pool, group
+	KindPoolVolume    Kind = 0x29 // pool, volume: written by namespace
+	KindNodeUUID      Kind = 0x2a // uuid of a data directory -> node
+	KindNodeDisk      Kind = 0x2b // node, disk
+	KindPlacement     Kind = 0x2c // placement's own scalars, by number
+	KindUpToDate      Kind = 0x2d // group -> members outside the in-sync set that missed no change
+	KindTracking      Kind = 0x2e // node -> its incarnations that report changes
+	KindGrowth        Kind = 0x2f // pool -> history of its free space
+	KindVolume        Kind = 0x30
+	KindVolumeName    Kind = 0x31 // name -> volume
+	KindCondition     Kind = 0x32 // name -> what the event log has last said of it
+	KindEvents        Kind = 0x33 // last number and age of the event log
+	KindEvent         Kind = 0x34
+	KindSource        Kind = 0x35 // source -> what its events take
+	KindSourceEvent   Kind = 0x36 // source, event
+	KindHolderName    Kind = 0x37 // name -> key of a client
+	KindName          Kind = 0x38 // name of a lock -> who holds it, value block
+	KindNamer         Kind = 0x39 // session, name of a lock: the session holds it
+	KindDocument      Kind = 0x3a // name -> version, value
+	KindDocuments     Kind = 0x3b // revision and number of documents
+	KindAuthority     Kind = 0x3c // the authority and its switches
+	KindHolder        Kind = 0x3d // key of a client or node
+	KindBucket        Kind = 0x3e // name -> an S3 bucket
+	KindUptime        Kind = 0x3f // the clock that bounds retention periods
 )
 
 // Further kinds in partition 0, since 0.7.0.
@@ -140,7 +140,7 @@ const (
 	KindBase        Kind = 0x4f // pruned layer whose only child is writable
 	KindLock        Kind = 0x50 // inode, class, session, owner -> locked ranges
 	KindLocker      Kind = 0x51 // session, inode: the session holds a lock there
-	KindShare       Kind = 0x52 // inode -> how tenants have it open
+	KindShare       Kind = 0x52 // inode -> how NFS clients have it open
 	KindReserved    Kind = 0x53 // key, last of the numbers that it was given -> the first
 
 	KindExpiredLock Kind = 0x54 // inode -> the expired session that held its locks last
@@ -257,7 +257,7 @@ func Result(id ashlar.SessionID, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(u64key(KindResult, id, 8), seq)
 }
 
-// Fence is a lost session by the revision of its fence.
+// Fence is an expired session by the revision of its fence.
 func Fence(revision uint64) []byte {
 	return binary.BigEndian.AppendUint64(make0(KindFence, 8), revision)
 }
@@ -268,23 +268,23 @@ func SessionEnd(id ashlar.SessionID) []byte { return u64key(KindSessionEnd, id, 
 // SessionKey is the key that a session was opened with.
 func SessionKey(id ashlar.SessionID) []byte { return u64key(KindSessionKey, id, 0) }
 
-// Tenant is a tenant's record.
-func Tenant(id ashlar.SessionID) []byte { return u64key(KindTenant, id, 0) }
+// NFSClient is an NFS client's record.
+func NFSClient(id ashlar.SessionID) []byte { return u64key(KindNFSClient, id, 0) }
 
-// TenantName finds a tenant by the address that it uses, and its name there.
-func TenantName(at, name string) []byte {
-	return append(make0(KindTenantName, len(at)+1+len(name)), at+"/"+name...)
+// NFSClientName finds an NFS client by the address that it uses, and its name there.
+func NFSClientName(at, name string) []byte {
+	return append(make0(KindNFSClientName, len(at)+1+len(name)), at+"/"+name...)
 }
 
-// Note is a note of a tenant.
-func Note(id ashlar.SessionID, k uint64) []byte {
-	return binary.BigEndian.AppendUint64(u64key(KindNote, id, 8), k)
+// NFSEntry is an entry of an NFS client.
+func NFSEntry(id ashlar.SessionID, k uint64) []byte {
+	return binary.BigEndian.AppendUint64(u64key(KindNFSEntry, id, 8), k)
 }
 
-// Lapse records that the lease of a tenant's client has lapsed.
-func Lapse(id ashlar.SessionID) []byte { return u64key(KindLapse, id, 0) }
+// LeaseExpiry records that the lease of an NFS client has expired.
+func LeaseExpiry(id ashlar.SessionID) []byte { return u64key(KindLeaseExpiry, id, 0) }
 
-// Share is there while tenants have an inode open.
+// Share is there while NFS clients have an inode open.
 func Share(ino ashlar.Inode) []byte { return u64key(KindShare, ino, 0) }
 
 // Delegations lists the NFS read delegations of a file.

@@ -21,8 +21,8 @@ func LostGroup(id ashlar.PGID) []byte { return u32key(KindLostGroup, id) }
 // pool. Pool 0 stands for all pools.
 func Recovery(pool uint32) []byte { return u32key(KindRecovery, pool) }
 
-// NoteRecovery records that the existing snapshots in a pool may have changed.
-func NoteRecovery(tx Tx, pool uint32) error {
+// RecordRecovery records that the existing snapshots in a pool may have changed.
+func RecordRecovery(tx Tx, pool uint32) error {
 	next, _, err := LoadNumber(tx, Counter(VolumePartition, CounterID))
 	if err == nil {
 		StoreNumber(tx, Recovery(pool), next)

@@ -35,7 +35,7 @@ func VersionSince(c *wire.Codec, oldest, v uint8) uint8 {
 }
 
 // Extended codes the version of a record that has version 2 only if it uses the fields of that version.
-// Older releases can then read all other records. It reports whether the version is 2.
+// It reports whether the version is 2.
 func Extended(c *wire.Codec, extended bool) bool {
 	if extended || c.Reading() {
 		return VersionSince(c, 1, 2) == 2

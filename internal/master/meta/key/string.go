@@ -34,7 +34,7 @@ var shapes = map[Kind]shape{
 	KindSourceEvent: {"source-event", "88"}, KindCondition: {"condition", "s"},
 	KindName: {"name", "s"}, KindNamer: {"namer", "8s"}, KindSessionKey: {"session-key", "8"}, KindReserved: {"reserved", "x8"},
 	KindAuthority: {"authority", ""}, KindHolder: {"holder", "x"}, KindHolderName: {"holder-name", "s"}, KindKeyDetails: {"key-details", "s"},
-	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"}, KindLapse: {"lapse", "8"},
+	KindNFSClient: {"tenant", "8"}, KindNFSClientName: {"tenant-name", "s"}, KindNFSEntry: {"note", "88"}, KindShare: {"share", "8"}, KindLeaseExpiry: {"lapse", "8"},
 	KindDelegations: {"delegations", "8"}, KindDelegating: {"delegating", ""},
 	KindScrubSettings: {"scrub-settings", ""}, KindScrub: {"scrub", "4"}, KindLoss: {"loss", "4"}, KindLostFile: {"lost-file", "48x"}, KindLostGroup: {"lost-group", "4"},
 	KindMerged: {"merged", "8"}, KindUnlisted: {"unlisted", ""},
@@ -87,7 +87,7 @@ func String(k []byte) string {
 		switch {
 		case p == '8' && len(rest) >= 8:
 			n := binary.BigEndian.Uint64(rest)
-			if kind != KindMaster && kind != KindSessionNonce && kind != KindNote && (kind != KindLock || len(rest) > 8) {
+			if kind != KindMaster && kind != KindSessionNonce && kind != KindNFSEntry && (kind != KindLock || len(rest) > 8) {
 				n &= partitionMask
 			}
 			out, rest = append(out, strconv.FormatUint(n, 10)), rest[8:]

@@ -170,7 +170,7 @@ func (o *op) set(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 	if l.Type == wire.Unlocked && l.Owner != wire.LockDelegate && t.delegated(s) {
 		return &wire.LockReply{}, nil // what is to be given up is not known here
 	}
-	if err := o.checkLapsed(t, s, l); err != nil {
+	if err := o.checkExpiredHolders(t, s, l); err != nil {
 		return nil, err
 	}
 	in, err := o.try(t, s, l)
@@ -202,17 +202,17 @@ func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 	} else if err != nil && !held {
 		return nil, err
 	}
-	if err := o.checkLapsed(t, s, l); err != nil {
+	if err := o.checkExpiredHolders(t, s, l); err != nil {
 		return nil, err
 	}
 	if in, _ := t.conflicts(s, l); len(in) > 0 {
 		if l.Class == wire.LockPOSIX && o.deadlock(owner{s, l.Owner}, in) {
 			return nil, ashlar.E("lock", ashlar.Deadlock, "", nil)
 		}
-		if q.all[id] == nil && !q.room(id.Session, l.Inode) {
+		if q.all[id] == nil && !q.mayWait(id.Session, l.Inode) {
 			return nil, ashlar.E("lock", ashlar.NoLocks, "", errors.New("too many lock requests are waiting"))
 		}
-		q.parked = &Waiter{WaitID: id, Tenant: call.Tenant, Lock: l, Since: o.env.Now, Watches: watches}
+		q.parked = &Waiter{WaitID: id, Tenant: call.NFSClient, Lock: l, Since: o.env.Now, Watches: watches}
 	}
 	if !watches {
 		_, err = o.try(t, s, l)
@@ -267,7 +267,7 @@ func (o *op) test(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := o.checkLapsed(t, s, l); err != nil {
+	if err := o.checkExpiredHolders(t, s, l); err != nil {
 		return nil, err
 	}
 	who, what := t.conflicts(s, l)

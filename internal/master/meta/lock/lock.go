@@ -1,12 +1,12 @@
 // Package lock is the masters' lock manager: who has locked what, who waits,
 // and who is next. Locks that are held are in the state, so they survive every
-// master, and belong to a session or a tenant. Who waits is in a Queue, which the leader
+// master, and belong to a session or an NFS client. Who waits is in a Queue, which the leader
 // keeps in memory and gives to every evaluation; after a change of leader
 // clients ask again.
 //
 // It is pure, like all of meta: an evaluation reads the state and the queue,
 // writes keys, and notes in the queue what is to become of waiters once the
-// writes are sure to be proposed (Queue.Settle) or are taken back
+// writes are sure to be proposed (Queue.Commit) or are taken back
 // (Queue.Discard).
 //
 // Locks of files are of three classes, with the rules of Linux: POSIX locks and
@@ -68,19 +68,19 @@ type Env struct {
 	Live func(ashlar.SessionID) bool
 	// Expired tells whether a session has ended without being closed; nil for no.
 	Expired func(ashlar.SessionID) bool
-	// Lapsed tells whether a holder is a lapsed tenant; nil for no.
-	Lapsed func(ashlar.SessionID) (wire.Lapse, bool, error)
+	// LeaseExpiry tells whether a holder is an expired NFS client; nil for no.
+	LeaseExpiry func(ashlar.SessionID) (wire.Lapse, bool, error)
 }
 
 // Call is one operation to evaluate.
 type Call struct {
 	Session ashlar.SessionID
-	// Tenant is whose locks of files are meant, 0 for those of the session.
-	Tenant ashlar.SessionID
-	Body   wire.Message
+	// NFSClient is whose locks of files are meant, 0 for those of the session.
+	NFSClient ashlar.SessionID
+	Body      wire.Message
 }
 
-func (c *Call) holder() ashlar.SessionID { return cmp.Or(c.Tenant, c.Session) }
+func (c *Call) holder() ashlar.SessionID { return cmp.Or(c.NFSClient, c.Session) }
 
 type op struct {
 	tx     key.Tx
@@ -91,7 +91,7 @@ type op struct {
 
 // Evaluate evaluates a call. handled is false, and nothing was done, for a body
 // that is not the lock manager's. A reply of nil without an error says that the
-// caller waits: see Queue.Settle. note is empty when nothing was changed.
+// caller waits: see Queue.Commit. note is empty when nothing was changed.
 //
 // A reply that grants a lock lacks the file's entry, as do those of
 // Queue.Granted: the caller knows it.
@@ -102,7 +102,7 @@ func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string,
 		reply, err = o.set(call.holder(), &m.Lock)
 	case *wire.WaitLock:
 		reply, err = o.wait(call, m)
-		if _, again := errors.AsType[*LapsedHolder](err); err != nil && !again {
+		if _, again := errors.AsType[*ExpiredHolder](err); err != nil && !again {
 			env.Queue.end(WaitID{call.Session, m.ID})
 		}
 	case *wire.WatchLock:

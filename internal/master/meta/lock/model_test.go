@@ -71,7 +71,7 @@ func (m model) compare(w *world, ino ashlar.Inode) string {
 
 // Locks are set, cleared, waited for and withdrawn at random by owners of three
 // sessions: what is held is what a table of bytes says, nobody waits who need
-// not, and nobody is left in a ring.
+// not, and nobody is left in a cycle.
 func TestRandomLocksAgreeWithATableOfBytes(t *testing.T) {
 	for seed := range uint64(150) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -99,7 +99,7 @@ func TestRandomLocksAgreeWithATableOfBytes(t *testing.T) {
 			free := m.free(s, &l)
 			reply, _, _, err := Evaluate(&w.mem, w.env(), &Call{Session: s, Body: body})
 			w.mem.Commit()
-			_, outcomes, _ := w.queue.Settle()
+			_, outcomes, _ := w.queue.Commit()
 			own, was := reply.(*wire.LockReply)
 			switch b := body.(type) {
 			case *wire.SetLock:
@@ -176,7 +176,7 @@ func TestRandomLocksAgreeWithATableOfBytes(t *testing.T) {
 					t.Fatal(err)
 				}
 				w.mem.Commit()
-				w.queue.Settle()
+				w.queue.Commit()
 			}
 		}
 		left := 0
@@ -206,7 +206,7 @@ func TestLimitsOfWaitersAndRanges(t *testing.T) {
 		l := wire.Lock{Inode: inode(1), Class: wire.LockOFD, Owner: uint64(k), Type: wire.Shared, End: 0}
 		reply, _, _, err := Evaluate(&w.mem, w.env(), &Call{Session: 2, Body: &wire.WaitLock{ID: uint64(k + 1), Lock: l}})
 		w.mem.Commit()
-		w.queue.Settle()
+		w.queue.Commit()
 		if reply != nil || (k < SessionWaitersMax) != (err == nil) || err != nil && ashlar.KindOf(err) != ashlar.NoLocks {
 			t.Fatalf("waiter %d: %v, %v", k, reply, err)
 		}

@@ -261,7 +261,7 @@ func (o *op) waitName(s ashlar.SessionID, m *wire.WaitName) (wire.Message, error
 		return nil, ashlar.E("lock", ashlar.Deadlock, w.Name, errors.New("converting the lock would deadlock: another holder is also waiting to convert it, and each"+
 			" holder blocks the other"))
 	}
-	if q.all[id] == nil && !q.roomName(s, w.Name) {
+	if q.all[id] == nil && !q.mayWaitForName(s, w.Name) {
 		return nil, ashlar.E("lock", ashlar.NoLocks, w.Name, errors.New("too many lock requests are waiting"))
 	}
 	q.parked = &Waiter{WaitID: id, Name: w, Since: o.env.Now}

@@ -37,7 +37,7 @@ func TestRandomNamedLocksAreFairAndCompatible(t *testing.T) {
 					t.Fatal(err)
 				}
 				w.mem.Commit()
-				_, outcomes, _ := w.queue.Settle()
+				_, outcomes, _ := w.queue.Commit()
 				for _, o := range outcomes {
 					delete(waiting, o.Waiter.WaitID)
 				}
@@ -56,7 +56,7 @@ func TestRandomNamedLocksAreFairAndCompatible(t *testing.T) {
 				}
 			}
 			w.mem.Commit()
-			_, outcomes, _ := w.queue.Settle()
+			_, outcomes, _ := w.queue.Commit()
 			for _, o := range outcomes {
 				delete(waiting, o.Waiter.WaitID)
 			}

@@ -57,7 +57,7 @@ type Notice struct {
 }
 
 // Queue is who waits, in order of asking: the leader's memory, not in the
-// state. An evaluation only notes what is to change; Settle carries it out and
+// state. An evaluation only notes what is to change; Commit carries it out and
 // Discard forgets it. It must not be used by two at a time.
 type Queue struct {
 	all     map[WaitID]*Waiter
@@ -78,9 +78,9 @@ type Queue struct {
 // done is which requests of a session have been answered or withdrawn: a late
 // copy of one of them is not taken (L-4).
 type done struct {
-	ids   map[uint64]bool
-	order []uint64
-	floor uint64 // the highest that was forgotten
+	ids      map[uint64]bool
+	order    []uint64
+	lowWater uint64 // the highest that was forgotten
 }
 
 // NewQueue returns a queue without waiters.
@@ -92,7 +92,7 @@ func NewQueue() *Queue {
 }
 
 // Granted returns what the present evaluation grants or refuses to waiters. The
-// caller may complete the replies before Settle.
+// caller may complete the replies before Commit.
 func (q *Queue) Granted() []Outcome {
 	if q == nil {
 		return nil
@@ -100,10 +100,10 @@ func (q *Queue) Granted() []Outcome {
 	return q.outcomes
 }
 
-// Settle carries out what the evaluation before it noted. It returns the
+// Commit carries out what the evaluation before it noted. It returns the
 // waiter that was added, nil if none was, what became of others, and what
 // holders of named locks are to be told.
-func (q *Queue) Settle() (parked *Waiter, outcomes []Outcome, notices []Notice) {
+func (q *Queue) Commit() (parked *Waiter, outcomes []Outcome, notices []Notice) {
 	for i := range q.outcomes {
 		q.remove(q.outcomes[i].Waiter.WaitID)
 		q.finish(q.outcomes[i].Waiter.WaitID)
@@ -223,12 +223,12 @@ func (w *Waiter) same(x *Waiter) bool {
 	return w.Name != nil && x.Name != nil && w.Name.Name == x.Name.Name && w.Name.Holder == x.Name.Holder && w.Name.Mode == x.Name.Mode
 }
 
-// room tells whether one more may wait.
-func (q *Queue) room(s ashlar.SessionID, ino ashlar.Inode) bool {
+// mayWait tells whether one more may wait.
+func (q *Queue) mayWait(s ashlar.SessionID, ino ashlar.Inode) bool {
 	return q.waiting[s] < SessionWaitersMax && len(q.inodes[ino]) < WaitersMax
 }
 
-func (q *Queue) roomName(s ashlar.SessionID, name string) bool {
+func (q *Queue) mayWaitForName(s ashlar.SessionID, name string) bool {
 	return q.waiting[s] < SessionWaitersMax && len(q.names[name]) < WaitersMax
 }
 
@@ -250,7 +250,7 @@ func (q *Queue) over(id WaitID, of string) error {
 		return nil
 	case d.ids[id.ID]:
 		return ashlar.E("lock", ashlar.Canceled, of, errors.New("the lock request was canceled"))
-	case id.ID <= d.floor && q.all[id] == nil:
+	case id.ID <= d.lowWater && q.all[id] == nil:
 		return ashlar.E("lock", ashlar.OutcomeUnknown, of, errors.New("the masters no longer know whether this lock request was canceled"))
 	}
 	return nil
@@ -281,7 +281,7 @@ func (q *Queue) finish(id WaitID) {
 	d.ids[id.ID] = true
 	if d.order = append(d.order, id.ID); len(d.order) > doneMax {
 		delete(d.ids, d.order[0])
-		d.floor = max(d.floor, d.order[0])
+		d.lowWater = max(d.lowWater, d.order[0])
 		d.order = d.order[1:]
 	}
 }

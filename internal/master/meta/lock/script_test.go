@@ -41,7 +41,7 @@ func (w *world) do(s ashlar.SessionID, body wire.Message) string {
 
 func (w *world) settle(reply wire.Message, err error) string {
 	w.mem.Commit()
-	parked, outcomes, notices := w.queue.Settle()
+	parked, outcomes, notices := w.queue.Commit()
 	out := show(reply)
 	switch {
 	case err != nil:

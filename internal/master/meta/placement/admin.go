@@ -13,7 +13,7 @@ import (
 // DefaultPool is the name of the pool that a new cluster has.
 const DefaultPool = "default"
 
-// SetPool is ChangePool for a client before 0.16.0. Such a client cannot ask for force, and it sends its own
+// SetPool is ChangePool for a client of 0.15.0. Such a client cannot ask for force, and it sends its own
 // default as the number of replicas.
 func SetPool(tx Tx, m *wire.SetPool) error {
 	return ChangePool(tx, &wire.ChangePool{SetPool: *m, Force: true, Provisional: true})
@@ -199,7 +199,7 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 		}
 	}
 	if m.Accept {
-		if err := v.noteOlderDisk(tx, d.ID); err != nil {
+		if err := v.recordOlderDisk(tx, d.ID); err != nil {
 			return err
 		}
 	}
@@ -220,8 +220,8 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 	return v.removeDisk(tx, now, d, m.Force)
 }
 
-// removeDisk forgets a disk. With force its seats are dropped too. The last in-sync
-// seat of a group is dropped only for an up-to-date member that serves. That member is not
+// removeDisk forgets a disk. With force its slots are dropped too. The last in-sync
+// slot of a group is dropped only for an up-to-date replica that serves. That replica is not
 // asked: the operator accepts that it may have lost unsynced writes with its power.
 func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 	subject := fmt.Sprintf("disk %d", d.ID)
@@ -236,7 +236,7 @@ func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk still has a replica of pg %d; wait until its replicas have moved to other disks", g.ID))
 		case v.Serves(d.ID) && g.Group.Primary() == i:
 			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk is still the active primary of pg %d; wait until another disk has taken over that placement group", g.ID))
-		case g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember) && v.successor(g, v.serving) < 0:
+		case g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyReplica) && v.successor(g, v.serving) < 0:
 			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk has the last up-to-date replica of pg %d; `ashlar status` says how to bring it back; only if the disk is permanently lost, "+
 				"`ashlar lost list` lists the affected files, and `ashlar lost accept %d` continues without the disk", g.ID, d.ID))
 		}
@@ -249,7 +249,7 @@ func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 	for _, g := range v.Groups {
 		if i := g.Index(d.ID); i >= 0 {
 			c := edit(g, now)
-			if g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember) {
+			if g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyReplica) {
 				c.promote(v.successor(g, v.serving))
 			}
 			c.drop(i)
@@ -265,7 +265,7 @@ func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 }
 
 // mayDrain refuses to empty disks if a pool that has groups on them could then
-// not keep as many copies as it is to have: they would never be empty.
+// not keep as many replicas as it is to have: they would never be empty.
 func (v *View) mayDrain(op, subject string, which func(*Disk) bool) error {
 	for _, p := range v.Pools {
 		used, shared := v.holds(p, which)

@@ -23,7 +23,7 @@ func TestAnAutomaticDrainEndsIfARepairNeedsTheDisk(t *testing.T) {
 			if tick(); !automatic {
 				r.ok(SetDisk(&r.mem, r.now, &wire.SetDisk{Disk: 3, Drain: true}))
 			}
-			if r.stop(1); r.view().Seats(3) > 0 {
+			if r.stop(1); r.view().Slots(3) > 0 {
 				t.Fatal("the damaged disk was not drained")
 			}
 			if tick(); !r.view().Disks[3].Drain {

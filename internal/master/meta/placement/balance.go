@@ -10,7 +10,7 @@ import (
 // Rebalancing lowers one objective, which has three terms in order of precedence:
 //
 //  1. Use: the sum of cost over all disks, which is 0 if every disk is within unevenUse/2 of the mean.
-//  2. Seats: the sum of seats²/weight over all disks.
+//  2. Slots: the sum of slots²/weight over all disks.
 //  3. Partners: the sum of the squared numbers of groups that each two disks share (partners.go).
 //
 // A move for one term lowers that term and raises no earlier one. There are finitely many placements,
@@ -23,7 +23,7 @@ import (
 const (
 	// sizeMargin is by which factor a group may be larger than measured without making its move useless.
 	sizeMargin = 1.25
-	// smallUse says which groups are moved just to even out the seats: a disk with only such groups
+	// smallUse says which groups are moved just to even out the slots: a disk with only such groups
 	// would use less than this part of its space. Larger ones are not worth the copy.
 	smallUse = 2 * unevenUse
 	// triedDomains is how many failure domains are tried as the destination of a disk's replicas. One
@@ -108,9 +108,9 @@ func (t *ticker) balance(p *poolLoad) {
 		b.levelUse(false)
 	}
 	if !p.moving && !slices.ContainsFunc(p.disks, func(d poolDisk) bool { return d.stale }) {
-		b.levelSeats(true)
+		b.levelSlots(true)
 		if !p.moving {
-			b.levelSeats(false)
+			b.levelSlots(false)
 		}
 		if !p.moving {
 			b.spreadPartners()
@@ -141,7 +141,7 @@ func (b *balancer) levelUse(acrossMean bool) {
 		uneven: func(from, to *diskLoad) bool { return b.low(from)-b.high(to) > unevenUse },
 		rate: func(from, to *diskLoad, bytes float64) (float64, bool) {
 			// All smaller groups of the disk together are within the tolerance.
-			matters := bytes*float64(from.seats) >= b.size(from)*unevenUse/2
+			matters := bytes*float64(from.slots) >= b.size(from)*unevenUse/2
 			// Bytes that take a disk past the mean, or past the other disk, are copied in vain.
 			needed := (b.low(from) - b.high(to)) / 2 * b.size(to)
 			if acrossMean {
@@ -152,20 +152,20 @@ func (b *balancer) levelUse(acrossMean bool) {
 	})
 }
 
-// levelSeats moves the smallest groups between disks whose numbers of seats are far from the mean.
-func (b *balancer) levelSeats(acrossMean bool) {
-	seats, weight := 0, 0.0
+// levelSlots moves the smallest groups between disks whose numbers of slots are far from the mean.
+func (b *balancer) levelSlots(acrossMean bool) {
+	slots, weight := 0, 0.0
 	for _, d := range b.p.disks {
-		seats, weight = seats+d.seats, weight+d.weight
+		slots, weight = slots+d.slots, weight+d.weight
 	}
-	mean, fill := float64(seats)/weight, func(d *diskLoad) float64 { return d.fill(0) }
+	mean, fill := float64(slots)/weight, func(d *diskLoad) float64 { return d.fill(0) }
 	b.level(acrossMean, &levelling{
 		origin: fill, destination: fill, mean: mean,
 		uneven: func(from, to *diskLoad) bool {
 			return fill(from) > mean*(100+unevenPercent)/100 || fill(to) < mean*(100-unevenPercent)/100
 		},
 		rate: func(from, to *diskLoad, bytes float64) (float64, bool) {
-			small := from.usage.Total == 0 || bytes*float64(from.seats) < b.size(from)*smallUse
+			small := from.usage.Total == 0 || bytes*float64(from.slots) < b.size(from)*smallUse
 			return bytes, small && to.fill(1) <= from.fill(-1) && b.harmless(from, to, bytes)
 		},
 	})
@@ -192,7 +192,7 @@ func (b *balancer) level(acrossMean bool, l *levelling) {
 		return cmp.Compare(l.destination(x.diskLoad), l.destination(y.diskLoad))
 	})
 	for _, from := range origins {
-		var seats []movable
+		var slots []movable
 		var tried []domainKey
 		for _, to := range destinations {
 			if to.receives || slices.Contains(tried, to.domain) && to.domain != from.domain {
@@ -202,9 +202,9 @@ func (b *balancer) level(acrossMean bool, l *levelling) {
 				break
 			}
 			if tried == nil {
-				seats = b.movables(from.diskLoad)
+				slots = b.movables(from.diskLoad)
 			}
-			if s := b.bestMove(l, seats, to); s != nil {
+			if s := b.bestMove(l, slots, to); s != nil {
 				b.move(s, to.diskLoad)
 				break
 			}
@@ -219,7 +219,7 @@ func (t *ticker) mayReceive(d *diskLoad) bool {
 	return !d.receives && !d.stale && !d.full() && !t.f.shortOfInodes(d.ID)
 }
 
-// movable is a seat that could start to move now.
+// movable is a slot that could start to move now.
 type movable struct {
 	exclusion
 	i       int // in exclusion.g
@@ -228,7 +228,7 @@ type movable struct {
 	bytes   float64
 }
 
-// movables returns the seats of the pool on a disk whose groups are settled and whose primaries are free.
+// movables returns the slots of the pool on a disk whose groups are settled and whose primaries are free.
 func (b *balancer) movables(d *diskLoad) (out []movable) {
 	for _, g := range d.groups {
 		if g.Pool != b.p.ID || b.busy[g.ID] {
@@ -241,21 +241,21 @@ func (b *balancer) movables(d *diskLoad) (out []movable) {
 	return out
 }
 
-// fits reports whether a seat may move to a disk now.
+// fits reports whether a slot may move to a disk now.
 func (b *balancer) fits(s *movable, to poolDisk) bool {
-	return s.allows(to.Disk, to.domain, to.node.members) && to.hasRoom(s.bytes) && !b.urgent.holds(b.v, s.g, to.Disk)
+	return s.allows(to.Disk, to.domain, to.node.replicas) && to.hasSpace(s.bytes) && !b.urgent.holds(b.v, s.g, to.Disk)
 }
 
-// bestMove returns the seat to move to a disk, or nil. Among the moves with about the best rating, it
+// bestMove returns the slot to move to a disk, or nil. Among the moves with about the best rating, it
 // avoids moving a primary, which clients notice. Then it prefers a move that spreads the partners of both disks.
-func (b *balancer) bestMove(l *levelling, seats []movable, to poolDisk) *movable {
+func (b *balancer) bestMove(l *levelling, slots []movable, to poolDisk) *movable {
 	type option struct {
 		*movable
 		rating float64
 	}
 	var options []option
-	for i := range seats {
-		s := &seats[i]
+	for i := range slots {
+		s := &slots[i]
 		if rating, ok := l.rate(s.from, to.diskLoad, s.bytes); ok && b.fits(s, to) {
 			options = append(options, option{s, rating})
 		}
@@ -265,7 +265,7 @@ func (b *balancer) bestMove(l *levelling, seats []movable, to poolDisk) *movable
 	}
 	best := slices.MinFunc(options, func(x, y option) int { return cmp.Compare(x.rating, y.rating) }).rating
 	options = slices.DeleteFunc(options, func(o option) bool { return o.rating > max(best*2, best/2) })
-	defer b.compareShared(to.diskLoad, seats[0].from)()
+	defer b.compareShared(to.diskLoad, slots[0].from)()
 	penalty := func(o option) int {
 		if o.primary == o.from {
 			return GroupsMax + b.sharedWithOthers(o.movable)
@@ -277,7 +277,7 @@ func (b *balancer) bestMove(l *levelling, seats []movable, to poolDisk) *movable
 	}).movable
 }
 
-// sharedWithOthers sums the field shared of the members that stay when a seat moves.
+// sharedWithOthers sums the field shared of the replicas that stay when a slot moves.
 func (t *ticker) sharedWithOthers(s *movable) (n int) {
 	for i, m := range s.g.Members {
 		if i != s.i {
@@ -287,10 +287,10 @@ func (t *ticker) sharedWithOthers(s *movable) (n int) {
 	return n
 }
 
-// move begins to give a seat to another disk.
+// move begins to give a slot to another disk.
 func (b *balancer) move(s *movable, to *diskLoad) {
 	c := edit(s.g.clone(), b.f.Now)
-	c.g.Seats[s.i].Leave = true
+	c.g.Slots[s.i].Leave = true
 	for _, m := range s.g.Members {
 		groups := b.disks[m.Disk].groups
 		groups[slices.Index(groups, s.g)] = c.g
@@ -308,18 +308,18 @@ func (b *balancer) move(s *movable, to *diskLoad) {
 // cancelMove ends a move whose destination has become full, if the group has all its replicas
 // without that disk. The copy could not finish, and it would block the group's merges.
 func (t *ticker) cancelMove(p *Pool, c *change) {
-	from := slices.IndexFunc(c.g.Seats, func(s Seat) bool { return s.Leave })
+	from := slices.IndexFunc(c.g.Slots, func(s Slot) bool { return s.Leave })
 	if from < 0 {
 		return
 	}
-	c.g.Seats[from].Leave = false
+	c.g.Slots[from].Leave = false
 	for i, m := range c.g.Members {
 		if m.State != ashlar.InSync && t.full(m.Disk) && t.v.wholeWithout(p, c.g, i) {
 			c.drop(i)
 			return
 		}
 	}
-	c.g.Seats[from].Leave = true
+	c.g.Slots[from].Leave = true
 }
 
 // levelPrimaries asks primaries to hand over their role, if that evens out how many groups each disk
@@ -328,12 +328,12 @@ func (b *balancer) levelPrimaries() {
 	disks, sum := 0, 0
 	for _, d := range b.p.disks {
 		if !b.f.slow(d.ID) {
-			disks, sum = disks+1, sum+b.v.heads[d.ID]
+			disks, sum = disks+1, sum+b.v.primaries[d.ID]
 		}
 	}
 	free := func(d *diskLoad) bool { return !d.yields && !d.degraded && !d.gives && !b.f.slow(d.ID) }
 	for _, from := range b.p.disks {
-		heads := b.v.heads[from.ID]
+		heads := b.v.primaries[from.ID]
 		if heads*disks*100 <= sum*(100+unevenPercent) || !free(from.diskLoad) {
 			continue
 		}
@@ -343,7 +343,7 @@ func (b *balancer) levelPrimaries() {
 				continue
 			}
 			for _, m := range g.Members {
-				if n := b.v.heads[m.Disk]; heads-n >= 2 && free(b.disks[m.Disk]) && (best.To == 0 || n < b.v.heads[best.To]) {
+				if n := b.v.primaries[m.Disk]; heads-n >= 2 && free(b.disks[m.Disk]) && (best.To == 0 || n < b.v.primaries[best.To]) {
 					best = Yield{g.ID, g.Epoch, from.Node, m.Disk}
 				}
 			}

@@ -37,7 +37,7 @@ func balanceWithReserves(t *testing.T, newSize uint64, reported func(ashlar.Disk
 	}
 	join(5, newSize)
 	for range 100 {
-		w.now += int64(SettleTime)
+		w.now += int64(QuietTime)
 		usage := w.measured().Usage
 		_, err := Tick(&w.mem, &Facts{Now: w.now, Usage: func(d ashlar.DiskID) (Usage, bool) {
 			u, ok := usage(d)
@@ -63,7 +63,7 @@ func TestANewDiskGetsReplicasAlthoughItsReserveIsLarge(t *testing.T) {
 	for _, size := range []uint64{2 * gib, 3 * gib} {
 		v := balanceWithReserves(t, size, func(ashlar.DiskID) bool { return true })
 		share := 2 * len(v.Groups) * int(size/gib) / int(9+size/gib)
-		if got := v.Seats(5); got < share*2/3 {
+		if got := v.Slots(5); got < share*2/3 {
 			t.Errorf("a new disk of %d GiB has %d replicas, but its share is %d", size/gib, got, share)
 		}
 	}
@@ -72,8 +72,8 @@ func TestANewDiskGetsReplicasAlthoughItsReserveIsLarge(t *testing.T) {
 func TestAnUpgradedChunkserverDoesNotLookEmptierThanOlderOnes(t *testing.T) {
 	before := balanceWithReserves(t, 3*gib, func(ashlar.DiskID) bool { return false })
 	during := balanceWithReserves(t, 3*gib, func(d ashlar.DiskID) bool { return d == 1 })
-	if during.Seats(1) != before.Seats(1) {
-		t.Errorf("the upgraded chunkserver has %d replicas instead of %d", during.Seats(1), before.Seats(1))
+	if during.Slots(1) != before.Slots(1) {
+		t.Errorf("the upgraded chunkserver has %d replicas instead of %d", during.Slots(1), before.Slots(1))
 	}
 }
 
@@ -89,7 +89,7 @@ func TestANewDiskGetsReplicasAlthoughTheFullestDiskCannotGiveAny(t *testing.T) {
 	w.settle(t)
 	w.register(t, "n2", 2, 3)
 	w.settle(t)
-	if v := w.view(); v.Seats(3) < v.Seats(2)-1 {
-		t.Errorf("the disks of n2 have %d and %d replicas", v.Seats(2), v.Seats(3))
+	if v := w.view(); v.Slots(3) < v.Slots(2)-1 {
+		t.Errorf("the disks of n2 have %d and %d replicas", v.Slots(2), v.Slots(3))
 	}
 }

@@ -186,7 +186,7 @@ func (v *View) fitsInGroups(f *Facts, p *Pool, large []domainKey, free map[domai
 		if g.Pool != p.ID {
 			continue
 		}
-		w := float64(v.room(f, g))
+		w := float64(v.weight(f, g))
 		inLarge := v.domainsOf(p, g, func(i int) bool { return slices.Contains(large, v.domain(p, g.Members[i].Disk)) })
 		weights, extra = weights+w, extra+w*float64(len(large)-inLarge)
 	}
@@ -212,7 +212,7 @@ func (v *View) copying(f *Facts) map[ashlar.DiskID]bool {
 		p := v.Pool(g.Pool)
 		_, up := v.Primary(g)
 		for i, m := range g.Members {
-			if m.State == ashlar.Syncing && up && p != nil && !p.Paused || m.State == ashlar.InSync && g.Epoch > 1 && !f.since(g.Seats[i].Since, copyLag) {
+			if m.State == ashlar.Syncing && up && p != nil && !p.Paused || m.State == ashlar.InSync && g.Epoch > 1 && !f.since(g.Slots[i].Since, copyLag) {
 				out[m.Disk] = true
 			}
 		}

@@ -285,7 +285,7 @@ func TestTheRebuildOfAReplacedDiskIsNoGrowth(t *testing.T) {
 			g.Members[1].State = ashlar.Syncing
 		}
 		if i == 20 {
-			g.Epoch, g.Seats[g.Index(2)].Since = g.Epoch+1, w.now-int64(time.Second)
+			g.Epoch, g.Slots[g.Index(2)].Since = g.Epoch+1, w.now-int64(time.Second)
 		}
 		growth = growth.Observe(w.now, v.Capacities(f)[pool])
 	}

@@ -1,16 +1,14 @@
 package placement
 
-import (
-	"github.com/ashlarfs/ashlar"
-)
+import "github.com/ashlarfs/ashlar"
 
-// change edits one group: every edit that matters to a member raises the
+// change edits one group: every edit that matters to a replica raises the
 // epoch, once, and save writes the group.
 type change struct {
 	g   *Group
 	now int64
 	hit bool
-	// left are the members that this change takes out of the in-sync set.
+	// left are the replicas that this change takes out of the in-sync set.
 	left []ashlar.DiskID
 	// old are disks that were rolled back, and so are not up to date.
 	old outdated
@@ -18,7 +16,7 @@ type change struct {
 
 func edit(g *Group, now int64) *change { return &change{g: g, now: now} }
 
-// set moves a seat to a state.
+// set moves a slot to a state.
 func (c *change) set(i int, s ashlar.MemberState) {
 	if c.g.Members[i].State == s {
 		return
@@ -27,35 +25,35 @@ func (c *change) set(i int, s ashlar.MemberState) {
 		c.left = append(c.left, c.g.Members[i].Disk)
 	}
 	c.g.Members[i].State = s
-	c.g.Seats[i].Since = c.now
+	c.g.Slots[i].Since = c.now
 	c.hit = true
 }
 
-// add appends a seat.
+// add appends a slot.
 func (c *change) add(d *Disk, s ashlar.MemberState) {
 	c.g.Members = append(c.g.Members, ashlar.Member{Disk: d.ID, Node: d.Node, State: s})
-	c.g.Seats = append(c.g.Seats, Seat{Since: c.now})
+	c.g.Slots = append(c.g.Slots, Slot{Since: c.now})
 	c.hit = true
 }
 
-// drop removes a seat.
+// drop removes a slot.
 func (c *change) drop(i int) {
 	c.g.Members = append(c.g.Members[:i:i], c.g.Members[i+1:]...)
-	c.g.Seats = append(c.g.Seats[:i:i], c.g.Seats[i+1:]...)
+	c.g.Slots = append(c.g.Slots[:i:i], c.g.Slots[i+1:]...)
 	c.hit = true
 }
 
-// toEnd makes a seat the last one.
+// toEnd makes a slot the last one.
 func (c *change) toEnd(i int) {
-	m, s := c.g.Members[i], c.g.Seats[i]
+	m, s := c.g.Members[i], c.g.Slots[i]
 	c.drop(i)
 	c.g.Members = append(c.g.Members, m)
-	c.g.Seats = append(c.g.Seats, s)
+	c.g.Slots = append(c.g.Slots, s)
 	c.hit = true
 }
 
 // save writes the group if it was changed and tells whether it was. A group
-// that lost its last in-sync seat is a broken invariant (I-5).
+// that lost its last in-sync slot is a broken invariant (I-5).
 func (c *change) save(tx Tx) bool {
 	if !c.hit {
 		return false
@@ -73,7 +71,7 @@ func (c *change) save(tx Tx) bool {
 	return true
 }
 
-// otherInSync tells whether an in-sync seat other than i passes the test.
+// otherInSync tells whether an in-sync slot other than i passes the test.
 func otherInSync(g *Group, i int, ok func(m *ashlar.Member) bool) bool {
 	for j := range g.Members {
 		if j != i && g.Members[j].State == ashlar.InSync && ok(&g.Members[j]) {
@@ -83,4 +81,4 @@ func otherInSync(g *Group, i int, ok func(m *ashlar.Member) bool) bool {
 	return false
 }
 
-func anyMember(*ashlar.Member) bool { return true }
+func anyReplica(*ashlar.Member) bool { return true }

@@ -11,13 +11,13 @@ import (
 const HoldTime = 10 * time.Minute
 
 // urgent is, for each node that now sends or receives a new copy, the fewest
-// failure domains with an in-sync member of a group that it does so for. A copy of a
+// failure domains with an in-sync replica of a group that it does so for. A copy of a
 // group that has more is not begun on it meanwhile: danger goes first, whoever the
-// primaries are. Each chunkserver orders what has begun by its in-sync members.
+// primaries are. Each chunkserver orders what has begun by its in-sync replicas.
 type urgent map[ashlar.NodeID]int
 
-// note adds what is under way in a group.
-func (u urgent) note(v *View, g *Group, now int64) {
+// record adds what is under way in a group.
+func (u urgent) record(v *View, g *Group, now int64) {
 	p := g.Group.Primary()
 	if p < 0 {
 		return
@@ -25,7 +25,7 @@ func (u urgent) note(v *View, g *Group, now int64) {
 	n := v.inSyncDomains(g)
 	for i := range g.Members {
 		m := &g.Members[i]
-		if m.State != ashlar.Syncing || !v.Serves(m.Disk) || now-g.Seats[i].Since >= int64(HoldTime) {
+		if m.State != ashlar.Syncing || !v.Serves(m.Disk) || now-g.Slots[i].Since >= int64(HoldTime) {
 			continue
 		}
 		for _, node := range [...]ashlar.NodeID{g.Members[p].Node, m.Node} {
@@ -47,7 +47,7 @@ func (u urgent) holds(v *View, g *Group, to *Disk) bool {
 	return false
 }
 
-// inSyncDomains counts the failure domains in which a group has an in-sync member, reachable or not.
+// inSyncDomains counts the failure domains in which a group has an in-sync replica, reachable or not.
 func (v *View) inSyncDomains(g *Group) int {
 	p := v.Pool(g.Pool)
 	if p == nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // TestTheGroupsWithTheFewestCopiesAreRepairedFirstOnEveryNode has a pool of
-// three copies and one of two lose a member each: what has one copy left is
+// three copies and one of two lose a replica each: what has one copy left is
 // copied first, whoever is primary.
 func TestTheGroupsWithTheFewestCopiesAreRepairedFirstOnEveryNode(t *testing.T) {
 	w := newWorld()
@@ -31,7 +31,7 @@ func TestTheGroupsWithTheFewestCopiesAreRepairedFirstOnEveryNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	v := w.view()
-	if err := NodesDown(&w.mem, w.now, []Lost{{Node: 5, Session: v.Nodes[5].Session}}); err != nil {
+	if err := NodesDown(&w.mem, w.now, []ExpiredSession{{Node: 5, Session: v.Nodes[5].Session}}); err != nil {
 		t.Fatal(err)
 	}
 	w.mem.Commit()
@@ -81,7 +81,7 @@ func TestTheGroupsWithTheFewestCopiesAreRepairedFirstOnEveryNode(t *testing.T) {
 				break
 			}
 		}
-		w.now += int64(SettleTime)
+		w.now += int64(QuietTime)
 	}
 	if !waited {
 		t.Error("nothing had to wait; the test shows nothing")

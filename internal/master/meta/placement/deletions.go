@@ -46,9 +46,9 @@ func (t *ticker) unexplained(d *diskLoad, except ashlar.PGID) float64 {
 	return bytes
 }
 
-// noteDeletions sets the undeleted bytes of the disks. Sizes are estimates, so a deletion counts as
+// recordDeletions sets the undeleted bytes of the disks. Sizes are estimates, so a deletion counts as
 // complete when half of it has shown as free space.
-func (p *Planner) noteDeletions(t *ticker) {
+func (p *Planner) recordDeletions(t *ticker) {
 	if p.deletions == nil {
 		p.deletions = map[ashlar.DiskID]deletion{}
 	}
@@ -75,11 +75,11 @@ func (p *Planner) noteDeletions(t *ticker) {
 	}
 }
 
-// noteLeaving remembers the moves that are under way after a tick.
-func (p *Planner) noteLeaving(t *ticker) {
+// recordLeaving remembers the moves that are under way after a tick.
+func (p *Planner) recordLeaving(t *ticker) {
 	p.leaving = map[replica]deletion{}
 	for _, g := range t.unsettled {
-		i := slices.IndexFunc(g.Seats, func(s Seat) bool { return s.Leave })
+		i := slices.IndexFunc(g.Slots, func(s Slot) bool { return s.Leave })
 		if i < 0 || t.disks[g.Members[i].Disk] == nil {
 			continue
 		}

@@ -11,9 +11,9 @@ import (
 // another node, a node can get another rack, and a pool can get another rule. Nothing records such an
 // event. Redundancy is always counted from the current domains, so every cause is covered.
 
-// domainsOf counts the failure domains of the members of a group that pass a test.
+// domainsOf counts the failure domains of the replicas of a group that pass a test.
 func (v *View) domainsOf(p *Pool, g *Group, ok func(i int) bool) int {
-	seen := make([]domainKey, 0, seatsMax)
+	seen := make([]domainKey, 0, slotsMax)
 	for i := range g.Members {
 		if d := v.domain(p, g.Members[i].Disk); ok(i) && !slices.Contains(seen, d) {
 			seen = append(seen, d)
@@ -27,7 +27,7 @@ func (v *View) Redundancy(p *Pool, g *Group) int {
 	return v.domainsOf(p, g, func(i int) bool { return v.current(&g.Members[i]) })
 }
 
-// current reports whether a member is in-sync and reachable.
+// current reports whether a replica is in-sync and reachable.
 func (v *View) current(m *ashlar.Member) bool { return m.State == ashlar.InSync && v.Serves(m.Disk) }
 
 // SharedDomain returns the name of a failure domain that has more than one reachable in-sync
@@ -82,8 +82,8 @@ func (v *View) holds(p *Pool, which func(*Disk) bool) (used, shared bool) {
 	return used, shared
 }
 
-// duplicate reports whether member i must be replaced because another member stays in its failure
-// domain. The member that is closest to being in-sync stays, and among equals the first. The primary
+// duplicate reports whether replica i must be replaced because another replica stays in its failure
+// domain. The replica that is closest to being in-sync stays, and among equals the first. The primary
 // is therefore never a duplicate.
 func (t *ticker) duplicate(p *Pool, g *Group, i int) bool {
 	for j := range g.Members {
@@ -95,7 +95,7 @@ func (t *ticker) duplicate(p *Pool, g *Group, i int) bool {
 	return false
 }
 
-// staying counts the members that a group keeps. They are all in different failure domains.
+// staying counts the replicas that a group keeps. They are all in different failure domains.
 func (t *ticker) staying(p *Pool, g *Group) int {
 	return t.v.domainsOf(p, g, func(i int) bool { return t.eligible(p, g, i) })
 }

@@ -183,12 +183,12 @@ func TestASlowDiskIsPrimaryOnlyIfNoFastReplicaIsInSync(t *testing.T) {
 	w := newLayout(t, 2, ashlar.DomainNode, "a", "b", "c")
 	w.slow = func(d ashlar.DiskID) bool { return d == 1 }
 	w.ok(w.settle())
-	if v := w.view(); v.heads[1] != 0 || v.Seats(1) != GroupsPerDisk {
+	if v := w.view(); v.primaries[1] != 0 || v.Slots(1) != GroupsPerDisk {
 		t.Fatalf("disk 1 is slow:\n%s", w.disks())
 	}
 	w.ok(w.lose("n2"))
 	w.ok(w.settle())
-	if w.worst() != StateAtRisk || w.view().heads[1] == 0 {
+	if w.worst() != StateAtRisk || w.view().primaries[1] == 0 {
 		t.Fatalf("without n2 the pool is %s:\n%s", w.worst(), w.disks())
 	}
 	w.start("n2", "", "b")
@@ -196,7 +196,7 @@ func TestASlowDiskIsPrimaryOnlyIfNoFastReplicaIsInSync(t *testing.T) {
 	w.ok(w.settle()) // the role does not circle among slow disks
 	w.slow = nil
 	w.ok(w.settle())
-	if v := w.view(); min(v.heads[1], v.heads[2], v.heads[3]) == 0 {
+	if v := w.view(); min(v.primaries[1], v.primaries[2], v.primaries[3]) == 0 {
 		t.Errorf("no disk is slow any more:\n%s", w.disks())
 	}
 }

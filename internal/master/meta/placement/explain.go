@@ -12,10 +12,10 @@ import (
 
 // The states of a group, worst first.
 const (
-	StateUnavailable = "unavailable" // no copy is reached
-	StateReadOnly    = "read-only"   // fewer copies than write-min
-	StateAtRisk      = "at risk"     // one copy where there should be more
-	StateDegraded    = "degraded"    // a copy is missing
+	StateUnavailable = "unavailable" // no replica is reachable
+	StateReadOnly    = "read-only"   // fewer replicas than write-min
+	StateAtRisk      = "at risk"     // one replica where there should be more
+	StateDegraded    = "degraded"    // a replica is missing
 	StateMoving      = "moving"      // whole, and on its way elsewhere
 	StateOK          = "ok"
 )
@@ -56,7 +56,7 @@ func (v *View) State(g *Group, p *Pool, gone func(ashlar.DiskID) bool) (state st
 
 // Explainer tells why groups are as they are. It changes nothing.
 type Explainer struct {
-	// Left tells how many bytes a syncing member still needs, 0 if unknown.
+	// Left tells how many bytes a syncing replica still needs, 0 if unknown.
 	Left func(ashlar.PGID, ashlar.DiskID) uint64
 
 	t    *ticker
@@ -224,7 +224,7 @@ func (e *Explainer) Group(g *Group) wire.GroupWhy {
 // IsLost reports whether a disk is assumed lost.
 func (e *Explainer) IsLost(d ashlar.DiskID) bool { return e.lost[d] }
 
-// losesAll tells whether every in-sync copy, reached or not, would be lost.
+// losesAll tells whether every in-sync replica, reached or not, would be lost.
 func (e *Explainer) losesAll(g *Group) bool {
 	return !slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return m.State == ashlar.InSync && !e.lost[m.Disk] })
 }
@@ -249,16 +249,15 @@ func (e *Explainer) Loss(groups []*Group) *wire.LossWhy {
 			n = &out.Whole
 		}
 		*n++
-		if p != nil && n != &out.Gone && !e.roomy(p) {
+		if p != nil && n != &out.Gone && !e.hasEnoughDomains(p) {
 			out.Homeless++
 		}
 	}
 	return out
 }
 
-// roomy tells whether a pool would have failure domains enough for all its
-// copies.
-func (e *Explainer) roomy(p *Pool) bool {
+// hasEnoughDomains reports whether a pool would have enough failure domains for its replicas.
+func (e *Explainer) hasEnoughDomains(p *Pool) bool {
 	if ok, known := e.home[p.ID]; known {
 		return ok
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// What a member does that is not simply in its place (MoveWhy.What).
+// What a replica does that is not simply in its place (MoveWhy.What).
 const (
 	moveCopying = "copying"
 	moveWaiting = "waiting"
@@ -18,7 +18,7 @@ const (
 	moveMissing = "missing"
 )
 
-// Why says in words what becomes of member i and why, "" if it is simply in
+// Why says in words what becomes of replica i and why, "" if it is simply in
 // its place.
 func (e *Explainer) Why(g *Group, i int) string {
 	p := e.t.v.Pool(g.Pool)
@@ -31,7 +31,7 @@ func (e *Explainer) Why(g *Group, i int) string {
 	return ""
 }
 
-// move says what becomes of member i and why, nil if it is simply in its
+// move says what becomes of replica i and why, nil if it is simply in its
 // place.
 func (e *Explainer) move(p *Pool, g *Group, i int) *wire.MoveWhy {
 	v, m := e.t.v, &g.Members[i]
@@ -57,7 +57,7 @@ func (e *Explainer) move(p *Pool, g *Group, i int) *wire.MoveWhy {
 			text += "; repair of the pool is paused"
 		}
 		return &wire.MoveWhy{What: moveLeaving, Why: why, Text: text}
-	case len(g.Members) > int(p.Replicas) && !slices.ContainsFunc(g.Seats, func(s Seat) bool { return s.Leave }) && i >= int(p.Replicas):
+	case len(g.Members) > int(p.Replicas) && !slices.ContainsFunc(g.Slots, func(s Slot) bool { return s.Leave }) && i >= int(p.Replicas):
 		return &wire.MoveWhy{What: moveLeaving, Why: "replicas", Text: fmt.Sprintf("the group has more than the %d replicas that the pool requires", p.Replicas)}
 	}
 	return nil
@@ -82,7 +82,7 @@ func failure(d *Disk) string {
 	return "failed: " + brief(d.Failed)
 }
 
-// leaves says why a seat does not stay.
+// leaves says why a slot does not stay.
 func (e *Explainer) leaves(p *Pool, g *Group, i int) (why, because string) {
 	v, d := e.t.v, e.t.v.Disks[g.Members[i].Disk]
 	switch {
@@ -96,7 +96,7 @@ func (e *Explainer) leaves(p *Pool, g *Group, i int) (why, because string) {
 		return "drain", "an administrator is draining the disk"
 	case !v.fits(p, d):
 		return "labels", fmt.Sprintf("the disk lacks a label of pool %s (%s)", p.Name, strings.Join(p.Labels, ", "))
-	case g.Seats[i].Leave:
+	case g.Slots[i].Leave:
 		return "balance", "data is being rebalanced to another disk"
 	case e.t.duplicate(p, g, i):
 		return "domain", "another replica is in the same failure domain, " + v.domainName(p, d.ID)
@@ -106,9 +106,9 @@ func (e *Explainer) leaves(p *Pool, g *Group, i int) (why, because string) {
 	return "lost", "the disk has been unreachable for " + e.ago(d.Away)
 }
 
-// copying says why a member is being brought up to date.
+// copying says why a replica is being brought up to date.
 func (e *Explainer) copying(p *Pool, g *Group, i int) *wire.MoveWhy {
-	v, m, s := e.t.v, &g.Members[i], &g.Seats[i]
+	v, m, s := e.t.v, &g.Members[i], &g.Slots[i]
 	out := &wire.MoveWhy{What: moveCopying}
 	node, d := v.Nodes[m.Node], v.Disks[m.Disk]
 	if !v.Serves(m.Disk) {
@@ -148,9 +148,9 @@ func (e *Explainer) copying(p *Pool, g *Group, i int) *wire.MoveWhy {
 	return out
 }
 
-// away says what an offline member waits for.
+// away says what an offline replica waits for.
 func (e *Explainer) away(p *Pool, g *Group, i int) *wire.MoveWhy {
-	v, m, s := e.t.v, &g.Members[i], &g.Seats[i]
+	v, m, s := e.t.v, &g.Members[i], &g.Slots[i]
 	out := &wire.MoveWhy{What: moveWaiting, Why: "lost"}
 	d, n := v.Disks[m.Disk], v.Nodes[m.Node]
 	switch {
@@ -184,7 +184,7 @@ func (e *Explainer) away(p *Pool, g *Group, i int) *wire.MoveWhy {
 	return out
 }
 
-// unreached is about an in-sync member whose disk does not serve.
+// unreached is about an in-sync replica whose disk does not serve.
 func (e *Explainer) unreached(g *Group, i int) *wire.MoveWhy {
 	v, m := e.t.v, &g.Members[i]
 	because := "its disk is gone"
@@ -200,7 +200,7 @@ func (e *Explainer) unreached(g *Group, i int) *wire.MoveWhy {
 		"; if the disk is permanently lost, see: ashlar lost list"}
 }
 
-// missing says why a group has fewer seats than it should, nil if it has
+// missing says why a group has fewer slots than it should, nil if it has
 // enough.
 func (e *Explainer) missing(p *Pool, g *Group) *wire.MoveWhy {
 	_, up := e.t.v.Primary(g)
@@ -211,7 +211,7 @@ func (e *Explainer) missing(p *Pool, g *Group) *wire.MoveWhy {
 	switch {
 	case p.Paused:
 		out.Why, out.Text = "paused", "the replica is not recreated, because repair of the pool is paused: ashlar repair resume "+p.Name
-	case len(g.Members) >= seatsMax:
+	case len(g.Members) >= slotsMax:
 		out.Why, out.Text = "room", "the group cannot take another replica until its current ones are resynchronized"
 	case e.t.hasCandidate(p, g):
 		out.Why, out.Text = "repair", "a new replica is about to be created"

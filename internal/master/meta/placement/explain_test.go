@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// moves returns what is said of the members of all groups, once each.
+// moves returns what is said of the replicas of all groups, once each.
 func (w *world) moves(prefix func(*wire.GroupWhy) bool) string {
 	x := NewExplainer(w.view(), w.facts())
 	seen := map[string]bool{}
@@ -54,7 +54,7 @@ func plant(t *testing.T) (*grown, func(error)) {
 }
 
 func (w *world) lose(name string) error {
-	return NodesDown(&w.mem, w.now, []Lost{{Node: w.node(name).ID, Session: w.node(name).Session}})
+	return NodesDown(&w.mem, w.now, []ExpiredSession{{Node: w.node(name).ID, Session: w.node(name).Session}})
 }
 
 func TestEveryCopyThatComesOrGoesHasAReason(t *testing.T) {
@@ -126,7 +126,7 @@ func TestAMemberThatItsPrimaryDoesNotReachIsReplaced(t *testing.T) {
 		for _, m := range p.Members {
 			if apart(p, m.Disk) {
 				cut = append(cut, p.ID)
-				_, err := MemberFailed(&w.mem, w.now, p.Members[p.Primary()].Node, p.ID, p.Epoch, m.Disk)
+				_, err := ReplicaFailed(&w.mem, w.now, p.Members[p.Primary()].Node, p.ID, p.Epoch, m.Disk)
 				must(err)
 			}
 		}
@@ -223,7 +223,7 @@ func TestTheStateOfAGroupFollowsFromWhoIsReached(t *testing.T) {
 		{"no in-sync member", []ashlar.MemberState{off, off}, "", 2, 1, StateUnavailable, 0, StateUnavailable, "gone"},
 		{"one copy asked for", []ashlar.MemberState{in}, "", 1, 1, StateOK, 1, StateUnavailable, "gone"},
 	} {
-		v := &View{Nodes: map[ashlar.NodeID]*Node{}, Disks: map[ashlar.DiskID]*Disk{}, seats: map[ashlar.DiskID]int{}}
+		v := &View{Nodes: map[ashlar.NodeID]*Node{}, Disks: map[ashlar.DiskID]*Disk{}, slots: map[ashlar.DiskID]int{}}
 		p := &Pool{ID: 1, Name: "p", Replicas: c.want, WriteMin: c.least}
 		v.Pools = []*Pool{p}
 		g := &Group{Group: ashlar.Group{ID: 7, Pool: 1, Epoch: 3}}
@@ -233,7 +233,7 @@ func TestTheStateOfAGroupFollowsFromWhoIsReached(t *testing.T) {
 			v.Nodes[ashlar.NodeID(id)] = &Node{ID: ashlar.NodeID(id), Name: fmt.Sprint("n", id), Up: up}
 			v.Disks[id] = &Disk{ID: id, Node: ashlar.NodeID(id), Attached: true}
 			g.Members = append(g.Members, ashlar.Member{Disk: id, Node: ashlar.NodeID(id), State: s})
-			g.Seats = append(g.Seats, Seat{})
+			g.Slots = append(g.Slots, Slot{})
 		}
 		v.Groups = []*Group{g}
 		x := NewExplainer(v, &Facts{})
@@ -290,8 +290,8 @@ func TestAQuestionChoosesItsGroups(t *testing.T) {
 	g, _ := plant(t)
 	v := g.view()
 	on, err := v.Choose(&wire.Explain{Disk: 2})
-	if err != nil || len(on) != v.Seats(2) {
-		t.Errorf("disk 2 has %d seats, chosen %d (%v)", v.Seats(2), len(on), err)
+	if err != nil || len(on) != v.Slots(2) {
+		t.Errorf("disk 2 has %d seats, chosen %d (%v)", v.Slots(2), len(on), err)
 	}
 	same, err := v.Choose(&wire.Explain{Node: "n2"})
 	if err != nil || len(same) != len(on) {

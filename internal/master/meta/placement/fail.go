@@ -7,18 +7,18 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// Lost names a chunkserver's session that is lost.
-type Lost struct {
+// ExpiredSession names a chunkserver's session that has expired.
+type ExpiredSession struct {
 	Node    ashlar.NodeID
 	Session ashlar.SessionID
 }
 
-// NodesDown takes nodes out of service whose sessions are lost, unless they
+// NodesDown takes nodes out of service whose sessions have expired, unless they
 // have registered anew. The caller is sure that the leases are over (I-6).
 // Nodes lost together are passed together: a group of which all in-sync
-// members went down keeps them in-sync, since none of them can have taken a
+// replicas went down keeps them in-sync, since none of them can have taken a
 // write without the others.
-func NodesDown(tx Tx, now int64, lost []Lost) error {
+func NodesDown(tx Tx, now int64, lost []ExpiredSession) error {
 	v, err := Load(tx)
 	if err != nil {
 		return err
@@ -55,12 +55,12 @@ func NodesDown(tx Tx, now int64, lost []Lost) error {
 }
 
 // downBatch is how many groups NodesDown changes in a large cluster, where the groups of a whole rack
-// would not fit a log entry. The next tick changes the rest. Until then they wait for their members, as
+// would not fit a log entry. The next tick changes the rest. Until then they wait for their replicas, as
 // they did before the nodes were marked down.
 const downBatch = 2048
 
-// dropDead takes every seat of a group offline whose disk does not serve, but
-// only while an in-sync one does; otherwise the in-sync seats wait as they
+// dropDead takes every slot of a group offline whose disk does not serve, but
+// only while an in-sync one does; otherwise the in-sync slots wait as they
 // are.
 func (v *View) dropDead(c *change) {
 	g := c.g
@@ -73,11 +73,11 @@ func (v *View) dropDead(c *change) {
 	}
 }
 
-// MemberFailed is a primary's report against a member of its group. It acts
+// ReplicaFailed is a primary's report against a replica of its group. It acts
 // at once: the reporter is the primary and so consents. It is ignored when it
 // is of another epoch or does not come from the primary's node. Against itself
-// it is heard while another in-sync member serves: that one is primary then.
-func MemberFailed(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch, disk ashlar.DiskID) (bool, error) {
+// it is heard while another in-sync replica serves: that one is primary then.
+func ReplicaFailed(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch, disk ashlar.DiskID) (bool, error) {
 	g, ok, err := getGroup(tx, id)
 	if err != nil || !ok || g.Epoch != epoch {
 		return false, err
@@ -92,7 +92,7 @@ func MemberFailed(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoc
 			return false, err
 		}
 	}
-	s := &g.Seats[i]
+	s := &g.Slots[i]
 	since := now
 	if g.Members[i].State == ashlar.InSync {
 		since = s.Since
@@ -109,8 +109,8 @@ func MemberFailed(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoc
 	return c.save(tx), nil
 }
 
-// Synced is a primary's word that a member has everything: it becomes
-// in-sync, and seats that were only kept until then are dropped.
+// Synced is a primary's word that a replica has everything: it becomes
+// in-sync, and slots that were only kept until then are dropped.
 func Synced(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch, disk ashlar.DiskID) (bool, error) {
 	g, ok, err := getGroup(tx, id)
 	if err != nil || !ok {
@@ -127,7 +127,7 @@ func Synced(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch ashl
 	c := edit(g, now)
 	c.set(i, ashlar.InSync)
 	if i < p {
-		c.toEnd(i) // the primary stays: its seat is not taken without consent (I-6)
+		c.toEnd(i) // the primary stays: its slot is not taken without consent (I-6)
 	}
 	v, err := loadAround(tx, g)
 	if err != nil {
@@ -140,8 +140,8 @@ func Synced(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch ashl
 }
 
 // DiskFailed marks a disk of a node as lost, or as stalled: that may turn into the
-// other. Its seats go offline: where it was primary the node itself says so, which is
-// its consent. The last in-sync seat of a group stays.
+// other. Its slots go offline: where it was primary the node itself says so, which is
+// its consent. The last in-sync slot of a group stays.
 func DiskFailed(tx Tx, now int64, reporter ashlar.NodeID, disk ashlar.DiskID, reason string) (bool, error) {
 	v, err := Load(tx)
 	if err != nil {
@@ -170,8 +170,8 @@ func DiskFailed(tx Tx, now int64, reporter ashlar.NodeID, disk ashlar.DiskID, re
 }
 
 // Rotate takes the primary's role from a group's primary, which has consented
-// or whose lease is over, for the member on disk to; 0 is for whoever is next,
-// and drops the seat if it is to be left. It tells whether it changed
+// or whose lease is over, for the replica on disk to; 0 is for whoever is next,
+// and drops the slot if it is to be left. It tells whether it changed
 // anything; it does not if the epoch has moved on or the other is not in-sync.
 func Rotate(tx Tx, now int64, id ashlar.PGID, epoch ashlar.Epoch, to ashlar.DiskID) (bool, error) {
 	g, ok, err := getGroup(tx, id)

@@ -11,7 +11,7 @@ import (
 )
 
 // grown is a world whose groups hold data, so that the use of disks follows
-// from who has which seats.
+// from who has which slots.
 type grown struct {
 	*world
 	total map[ashlar.DiskID]uint64
@@ -44,12 +44,12 @@ func (w *grown) usage(d ashlar.DiskID) (Usage, bool) {
 	return Usage{Total: w.total[d], Free: w.total[d] - min(used, w.total[d]), At: w.now}, true
 }
 
-// settle runs until nothing changes, and returns how many seats moved.
+// settle runs until nothing changes, and returns how many slots moved.
 func (w *grown) settle(t *testing.T) (moves int) {
 	t.Helper()
 	idle := 0
 	for range 3000 {
-		w.now += int64(SettleTime)
+		w.now += int64(QuietTime)
 		before := w.groups(true)
 		f := w.measured()
 		yields, err := Tick(&w.mem, f)
@@ -214,7 +214,7 @@ func TestNothingMovesInAPausedPool(t *testing.T) {
 	if err := w.settle(); err != nil {
 		t.Fatal(err)
 	}
-	if n := w.view().Seats(3); n != 0 {
+	if n := w.view().Slots(3); n != 0 {
 		t.Errorf("%d seats left on the drained node after it was resumed", n)
 	}
 }
@@ -270,7 +270,7 @@ func TestNothingIsMovedOnFiguresFromBeforeTheLastMove(t *testing.T) {
 				w.mem.Commit()
 			}
 		}
-		// Of 48 seats, 12 are the fourth disk's share.
+		// Of 48 slots, 12 are the fourth disk's share.
 		if got := w.spread(); got > 0.05 || moves > 18 {
 			t.Errorf("seed %d: disks differ by %.3f of their size after %d moves", seed, got, moves)
 		}

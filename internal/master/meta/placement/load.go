@@ -1,8 +1,6 @@
 package placement
 
-import (
-	"github.com/ashlarfs/ashlar"
-)
+import "github.com/ashlarfs/ashlar"
 
 // diskLoad is what a tick knows about one disk. It is computed once, and follows the tick's decisions.
 type diskLoad struct {
@@ -10,9 +8,9 @@ type diskLoad struct {
 	usage    Usage
 	reported bool    // usage is known
 	weight   float64 // the size in GiB, or 1 for all disks if the size of one is unknown
-	seats    int     // as View.seats
+	slots    int     // as View.seats
 	node     *nodeLoad
-	groups   []*Group // that have a member on the disk
+	groups   []*Group // that have a replica on the disk
 
 	// Bytes of the replicas that are copied to the disk, that will leave it, and that it reads or
 	// writes for any copy.
@@ -32,17 +30,17 @@ type diskLoad struct {
 
 // nodeLoad is what a tick knows about one node.
 type nodeLoad struct {
-	members int // as View.members
-	shared  int // see countShared
+	replicas int // as View.members
+	shared   int // see countShared
 }
 
-// fill is how many seats the disk would have with plus more, for its size.
-func (d *diskLoad) fill(plus float64) float64 { return (float64(d.seats) + plus) / d.weight }
+// fill is how many slots the disk would have with plus more, for its size.
+func (d *diskLoad) fill(plus float64) float64 { return (float64(d.slots) + plus) / d.weight }
 
-// seatsWanted is how many seats each pool should have on the disk.
-func (d *diskLoad) seatsWanted() int { return GroupsFor(d.usage.Total) }
+// slotsWanted is how many slots each pool should have on the disk.
+func (d *diskLoad) slotsWanted() int { return GroupsFor(d.usage.Total) }
 
-// GroupsFor returns how many groups of each pool a disk of some size should be a member of.
+// GroupsFor returns how many groups of each pool a disk of some size should be a replica of.
 func GroupsFor(size uint64) int {
 	if size > largeDisk {
 		return GroupsPerLargeDisk
@@ -52,8 +50,8 @@ func GroupsFor(size uint64) int {
 
 func (d *diskLoad) full() bool { return d.reported && d.usage.writable() == 0 }
 
-// hasRoom reports whether a replica of a size fits, in addition to those that are being copied.
-func (d *diskLoad) hasRoom(bytes float64) bool {
+// hasSpace reports whether a replica of a size fits, in addition to those that are being copied.
+func (d *diskLoad) hasSpace(bytes float64) bool {
 	return !d.reported || d.incoming+bytes < float64(d.usage.Free)
 }
 
@@ -77,11 +75,11 @@ func (t *ticker) measure() {
 	t.disks, t.pools, t.nodes = map[ashlar.DiskID]*diskLoad{}, map[uint32]*poolLoad{}, map[ashlar.NodeID]*nodeLoad{}
 	sized := true
 	for _, id := range t.v.DiskIDs() {
-		d := &diskLoad{Disk: t.v.Disks[id], seats: t.v.seats[id], weight: 1}
-		d.groups = make([]*Group, 0, d.seats)
+		d := &diskLoad{Disk: t.v.Disks[id], slots: t.v.slots[id], weight: 1}
+		d.groups = make([]*Group, 0, d.slots)
 		d.usage, d.reported = t.f.usage(id)
 		if t.nodes[d.Node] == nil {
-			t.nodes[d.Node] = &nodeLoad{members: t.v.members[d.Node]}
+			t.nodes[d.Node] = &nodeLoad{replicas: t.v.replicas[d.Node]}
 		}
 		d.node = t.nodes[d.Node]
 		sized = sized && (!t.v.Serves(id) || d.reported && d.usage.Total > 0)
@@ -109,7 +107,7 @@ func (t *ticker) measure() {
 		for i, m := range g.Members {
 			if d := t.disks[m.Disk]; d != nil {
 				d.groups = append(d.groups, g)
-				d.stale = d.stale || d.reported && m.State == ashlar.InSync && d.usage.At-g.Seats[i].Since < int64(LevelTime)
+				d.stale = d.stale || d.reported && m.State == ashlar.InSync && d.usage.At-g.Slots[i].Since < int64(LevelTime)
 			}
 		}
 	}
@@ -120,13 +118,13 @@ func (t *ticker) count(g *Group, by int) {
 	t.v.count(g, by)
 	for _, m := range g.Members {
 		if d := t.disks[m.Disk]; d != nil {
-			d.seats, d.node.members = t.v.seats[d.ID], t.v.members[d.Node]
+			d.slots, d.node.replicas = t.v.slots[d.ID], t.v.replicas[d.Node]
 		}
 	}
 }
 
-// noteCopies records the copies of a group that are under way or due.
-func (t *ticker) noteCopies(p *poolLoad, g *Group) {
+// recordCopies records the copies of a group that are under way or due.
+func (t *ticker) recordCopies(p *poolLoad, g *Group) {
 	degraded := t.v.Redundancy(p.Pool, g) < int(p.Replicas)
 	_, alive := t.v.Primary(g)
 	bytes, copies := t.f.size(g.ID), false
@@ -141,11 +139,11 @@ func (t *ticker) noteCopies(p *poolLoad, g *Group) {
 		}
 		if m.State == ashlar.Syncing {
 			copies, d.receives, d.traffic = true, true, d.traffic+bytes
-			if len(g.Members) > int(p.Replicas) { // otherwise a returning member has most of the data
+			if len(g.Members) > int(p.Replicas) { // otherwise a returning replica has most of the data
 				d.incoming += bytes
 			}
 		}
-		if g.Seats[i].Leave {
+		if g.Slots[i].Leave {
 			d.gives, d.leaving = true, d.leaving+bytes
 			p.moving = p.moving || g.Count(ashlar.Offline) == 0
 		}

@@ -49,11 +49,11 @@ func (v *View) LostGroups(l *report.Loss) ([]*Group, error) {
 	return lost, nil
 }
 
-// noteOlderDisk records a recovery in the pools that will depend on a disk that is accepted without a plan.
-func (v *View) noteOlderDisk(tx Tx, id ashlar.DiskID) error {
+// recordOlderDisk records a recovery in the pools that will depend on a disk that is accepted without a plan.
+func (v *View) recordOlderDisk(tx Tx, id ashlar.DiskID) error {
 	groups, err := v.LostGroups(&report.Loss{Disks: []ashlar.DiskID{id}, Restored: true})
 	for i := 0; i < len(groups) && err == nil; i++ {
-		err = key.NoteRecovery(tx, groups[i].Pool)
+		err = key.RecordRecovery(tx, groups[i].Pool)
 	}
 	return err
 }
@@ -78,7 +78,7 @@ func (v *View) CheckLoss(l *report.Loss) error {
 
 // DropOldestReplicas leaves only one surviving replica in each group that continues, and notes the
 // others in l. They may have writes that the chosen replica lacks, which a catch-up would never undo.
-// Their disks must have recorded them as replaced before AcceptLoss lets the group take on new members.
+// Their disks must have recorded them as replaced before AcceptLoss lets the group take on new replicas.
 func (v *View) DropOldestReplicas(tx Tx, now int64, l *report.Loss) {
 	for i := range l.Groups {
 		planned := &l.Groups[i]
@@ -103,7 +103,7 @@ func (v *View) DropOldestReplicas(tx Tx, now int64, l *report.Loss) {
 func (v *View) AcceptLoss(tx Tx, now int64, l *report.Loss) error {
 	for _, planned := range l.Groups {
 		if planned.Older != 0 { // a group that is given up returns errors, and never other data
-			if err := key.NoteRecovery(tx, v.Group(planned.ID).Pool); err != nil {
+			if err := key.RecordRecovery(tx, v.Group(planned.ID).Pool); err != nil {
 				return err
 			}
 		}

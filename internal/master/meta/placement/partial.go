@@ -11,18 +11,18 @@ import (
 
 // This file reads parts of the state, so that the work for one group does not grow with the cluster.
 
-// loadAround returns a view of one group, with its pool and the disks and nodes of its members.
+// loadAround returns a view of one group, with its pool and the disks and nodes of its replicas.
 func loadAround(tx Tx, g *Group) (*View, error) {
 	v := newView()
 	v.Groups = []*Group{g}
-	if err := v.loadMembers(tx, g.Pool, g.Members); err != nil {
+	if err := v.loadReplicas(tx, g.Pool, g.Members); err != nil {
 		return nil, err
 	}
 	return v, v.loadUpToDateOf(tx, g)
 }
 
-// loadMembers adds a pool and the disks and nodes of members to a partial view.
-func (v *View) loadMembers(tx Tx, pool uint32, members []ashlar.Member) error {
+// loadReplicas adds a pool and the disks and nodes of replicas to a partial view.
+func (v *View) loadReplicas(tx Tx, pool uint32, members []ashlar.Member) error {
 	if v.Pool(pool) == nil {
 		p := new(Pool)
 		if ok, err := key.Load(tx, key.Pool(pool), p); err != nil {
@@ -129,6 +129,6 @@ func (v *View) clone() *View {
 	return &View{
 		Pools: v.Pools, Nodes: v.Nodes, Disks: v.Disks, Groups: v.Groups, upToDate: v.upToDate, shared: v.shared,
 		Tiers: v.Tiers, Sets: v.Sets, positions: v.positions,
-		seats: maps.Clone(v.seats), heads: maps.Clone(v.heads), members: maps.Clone(v.members),
+		slots: maps.Clone(v.slots), primaries: maps.Clone(v.primaries), replicas: maps.Clone(v.replicas),
 	}
 }

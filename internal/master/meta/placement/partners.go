@@ -8,7 +8,7 @@ import (
 
 // A disk's partners are the disks with which it shares groups. Only they can be read to rebuild it.
 // Releases before 0.9.0 gave most disks a single partner. Such disks swap replicas with other disks,
-// which changes neither their numbers of seats nor, by much, their use.
+// which changes neither their numbers of slots nor, by much, their use.
 
 const (
 	// partnersWanted is over how many partners a disk's data should be spread at least.
@@ -36,11 +36,11 @@ func (b *balancer) spreadPartners() {
 		if possible < partnersMin || !b.maySwap(from.diskLoad) {
 			continue
 		}
-		seats := b.crowdedSeats(from.diskLoad, possible)
-		for n := 0; len(seats) > 0 && n < swapTries/4 && tries > 0; n++ {
+		slots := b.crowdedSlots(from.diskLoad, possible)
+		for n := 0; len(slots) > 0 && n < swapTries/4 && tries > 0; n++ {
 			tries--
 			to := disks[mix(mix(uint64(b.round))^uint64(from.ID)<<8^uint64(n))%uint64(len(disks))]
-			if to.diskLoad != from.diskLoad && b.maySwap(to.diskLoad) && b.swap(seats, from, to) {
+			if to.diskLoad != from.diskLoad && b.maySwap(to.diskLoad) && b.swap(slots, from, to) {
 				swaps--
 				break
 			}
@@ -61,10 +61,10 @@ func crowdLimit(p *Pool, all, large, possible int) int {
 	return max(2, large/6, 3*all*int(p.Replicas-1)/possible+1)
 }
 
-// crowdedSeats returns the movable seats of a disk that would make its rebuild slow. These are the
-// seats with a partner above crowdLimit, or with any repeated partner if the disk has too few. Groups
+// crowdedSlots returns the movable slots of a disk that would make its rebuild slow. These are the
+// slots with a partner above crowdLimit, or with any repeated partner if the disk has too few. Groups
 // of less than half the average size do not count.
-func (b *balancer) crowdedSeats(d *diskLoad, possible int) []movable {
+func (b *balancer) crowdedSlots(d *diskLoad, possible int) []movable {
 	sum, groups := 0.0, slices.DeleteFunc(slices.Clone(d.groups), func(g *Group) bool { return g.Pool != b.p.ID })
 	for _, g := range groups {
 		sum += b.f.size(g.ID)
@@ -96,16 +96,16 @@ func (b *balancer) crowdedSeats(d *diskLoad, possible int) []movable {
 	return slices.DeleteFunc(b.movables(d), func(s movable) bool { return !crowded(s.g) })
 }
 
-// swap exchanges one of the seats of a disk for a seat of another disk, if that lowers the third term
+// swap exchanges one of the slots of a disk for a slot of another disk, if that lowers the third term
 // of the objective without raising the first. It reports whether it did.
-func (b *balancer) swap(seats []movable, from, to poolDisk) bool {
+func (b *balancer) swap(slots []movable, from, to poolDisk) bool {
 	others := b.movables(to.diskLoad)
-	gains, otherGains := b.partnerGains(seats, from, to), b.partnerGains(others, to, from)
+	gains, otherGains := b.partnerGains(slots, from, to), b.partnerGains(others, to, from)
 	var best [2]*movable
 	most := 0
-	for i := range seats {
+	for i := range slots {
 		for j := range others {
-			s, o := &seats[i], &others[j]
+			s, o := &slots[i], &others[j]
 			// Groups with a common disk would change each other's gain.
 			apart := !slices.ContainsFunc(s.g.Members, func(m ashlar.Member) bool { return o.g.Index(m.Disk) >= 0 })
 			if gain := gains[i] + otherGains[j]; gain > most && apart && b.fits(s, to) && b.fits(o, from) &&
@@ -122,13 +122,13 @@ func (b *balancer) swap(seats []movable, from, to poolDisk) bool {
 	return true
 }
 
-// partnerGains returns by how much the move of each seat would lower the third term of the objective,
-// halved: each remaining member shares one group less with the origin, and one more with the destination.
-func (b *balancer) partnerGains(seats []movable, from, to poolDisk) []int {
+// partnerGains returns by how much the move of each slot would lower the third term of the objective,
+// halved: each remaining replica shares one group less with the origin, and one more with the destination.
+func (b *balancer) partnerGains(slots []movable, from, to poolDisk) []int {
 	defer b.compareShared(from.diskLoad, to.diskLoad)()
-	gains := make([]int, len(seats))
-	for i := range seats {
-		gains[i] = b.sharedWithOthers(&seats[i]) - (len(seats[i].g.Members) - 1)
+	gains := make([]int, len(slots))
+	for i := range slots {
+		gains[i] = b.sharedWithOthers(&slots[i]) - (len(slots[i].g.Members) - 1)
 	}
 	return gains
 }

@@ -1,5 +1,5 @@
 // Package placement decides where data lives: pools, nodes, disks and
-// placement groups, their seats and epochs, what to create, replace, drain
+// placement groups, their slots and epochs, what to create, replace, drain
 // and balance, and in which order. Only it changes a group, and every change
 // of a group raises its epoch (I-4).
 //
@@ -10,13 +10,13 @@
 //
 // # Rules kept here
 //
-//   - A group never loses its last in-sync seat (I-5), unless an administrator accepts
+//   - A group never loses its last in-sync slot (I-5), unless an administrator accepts
 //     the loss (loss.go).
-//   - A seat is taken from a live primary only after its consent; NodesDown is
+//   - A slot is taken from a live primary only after its consent; NodesDown is
 //     called only when the lease of those nodes is surely over (I-6).
 //   - A new incarnation of a chunkserver leaves every in-sync set, unless it is
 //     the last that has the data; then the group is marked LastCopy.
-//   - A member outside the in-sync set joins it without a catch-up only if it is
+//   - A replica outside the in-sync set joins it without a catch-up only if it is
 //     up to date: the group was not changed since it left (uptodate.go).
 //   - Replicas that share a failure domain count as one. The spare one is dropped only
 //     when its replacement is in-sync (domains.go).
@@ -39,7 +39,7 @@ type Tx = key.Tx
 
 // Numbers that decide how groups are made and moved.
 const (
-	// GroupsPerDisk is the number of seats that each pool should have on a disk. A disk with more
+	// GroupsPerDisk is the number of slots that each pool should have on a disk. A disk with more
 	// than largeDisk bytes has GroupsPerLargeDisk, so that its groups stay small enough to copy.
 	GroupsPerDisk      = 16
 	GroupsPerLargeDisk = 64
@@ -48,25 +48,25 @@ const (
 	GroupsMax = 65536
 	// entryGroupsMax is the most groups whose records one log entry can change.
 	entryGroupsMax = 4096
-	// SettleTime is how long the set of disks must have been still before
+	// QuietTime is how long the set of disks must have been still before
 	// groups are made.
-	SettleTime = 500 * time.Millisecond
+	QuietTime = 500 * time.Millisecond
 	// ShortTime is how long a pool waits for more failure domains before it
-	// makes groups with fewer seats than it wants.
+	// makes groups with fewer slots than it wants.
 	ShortTime = 10 * time.Second
-	// RetryTime is how long after a seat became in-sync, and failed on a live
+	// RetryTime is how long after a slot became in-sync, and failed on a live
 	// disk, it is tried again at the earliest: clients waited for it. It is
 	// doubled with each failure in a row, up to RetryMax, and begins anew with the
 	// node's process.
 	RetryTime = time.Second
 	RetryMax  = 30 * time.Second
-	// CalmTime without failure forgets a seat's earlier failures.
+	// CalmTime without failure forgets a slot's earlier failures.
 	CalmTime = time.Minute
-	// RepairAfterDefault is how long a disk may be away before its seats are
+	// RepairAfterDefault is how long a disk may be away before its slots are
 	// given to others.
 	RepairAfterDefault = 10 * time.Minute
 	// RepairBytesDefault is how many bytes a second a chunkserver sends to
-	// members that are brought up to date.
+	// replicas that are brought up to date.
 	RepairBytesDefault = 200 << 20
 	// DamagedMax is how many more damaged blocks than the last time make a disk
 	// be drained.
@@ -76,7 +76,7 @@ const (
 	unevenUse = 0.05
 	// LevelTime is how long after a disk has received a replica its reported use counts again.
 	LevelTime = 250 * time.Millisecond
-	// unevenPercent is by how much the fullest disk's seats may exceed the
+	// unevenPercent is by how much the fullest disk's slots may exceed the
 	// mean before one is moved.
 	unevenPercent = 20
 )
@@ -96,7 +96,7 @@ type Facts struct {
 	// Damaged tells how many damaged blocks were found on a disk since it was
 	// opened, but for those that were copied so from another; nil if nobody knows.
 	Damaged func(ashlar.DiskID) uint64
-	// Silent tells for how long a group's primary has not reached the member on a disk,
+	// Silent tells for how long a group's primary has not reached the replica on a disk,
 	// 0 if it does; nil if nobody knows.
 	Silent func(ashlar.PGID, ashlar.DiskID) time.Duration
 	// Slow reports whether a disk, or the network link of its node, is slow; nil if nobody knows.
@@ -111,7 +111,7 @@ type Usage struct {
 	Total, Free uint64
 	Kept        uint64
 	At          int64
-	// Reserve and Inodes are 0 for a chunkserver before 0.7.0. Inodes is also 0 if the file
+	// Reserve and Inodes are 0 until the chunkserver reports them. Inodes is also 0 if the file
 	// system has no limit. Both numbers of inodes exclude their reserve.
 	Reserve, Inodes, FreeInodes uint64
 	// Chunks includes the chunks of replicas that the disk keeps after they were replaced.

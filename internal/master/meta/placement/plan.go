@@ -58,8 +58,8 @@ func (p *Plan) Apply(tx Tx, now int64) error {
 			}
 			c.g.ID, p.newest = ashlar.PGID(id), ashlar.PGID(id)
 		}
-		for i := range c.g.Seats {
-			if s := &c.g.Seats[i]; s.Since == c.now {
+		for i := range c.g.Slots {
+			if s := &c.g.Slots[i]; s.Since == c.now {
 				s.Since = now
 			}
 		}
@@ -86,7 +86,7 @@ func (p *Plan) stillValid(tx Tx, current *View, g *Group) (bool, error) {
 		}
 		members = slices.Concat(members, stored.Members)
 	}
-	if err := current.loadMembers(tx, g.Pool, members); err != nil {
+	if err := current.loadReplicas(tx, g.Pool, members); err != nil {
 		return false, err
 	}
 	was, is := p.view.Pool(g.Pool), current.Pool(g.Pool)

@@ -116,7 +116,7 @@ func (h *hardware) start(m *modelMachine) {
 
 func (h *hardware) stop(m *modelMachine) {
 	if n := h.node(m.name); n != nil {
-		h.try(NodesDown(&h.mem, h.now, []Lost{{n.ID, n.Session}}), "stop %s", m.name)
+		h.try(NodesDown(&h.mem, h.now, []ExpiredSession{{n.ID, n.Session}}), "stop %s", m.name)
 	}
 	m.on = false
 }
@@ -215,7 +215,7 @@ func (h *hardware) work() {
 	}
 }
 
-// write writes to a group if all its in-sync members respond. A disk that has left the group
+// write writes to a group if all its in-sync replicas respond. A disk that has left the group
 // deletes its replica.
 func (h *hardware) write(v *View, g *Group) {
 	for id := range v.Disks {

@@ -30,9 +30,9 @@ func (w *world) snapshot() snapshot {
 	return s
 }
 
-// Whatever happens in whatever order: a group keeps an in-sync member (I-5),
-// its epoch rises with every change of its members and never goes back (I-4),
-// a member becomes in-sync only when its primary said so, and the role is not
+// Whatever happens in whatever order: a group keeps an in-sync replica (I-5),
+// its epoch rises with every change of its replicas and never goes back (I-4),
+// a replica becomes in-sync only when its primary said so, and the role is not
 // taken from a primary that serves without its consent (I-6).
 func TestRandomEventsKeepTheRules(t *testing.T) {
 	for seed := range uint64(12) {
@@ -91,13 +91,13 @@ func (w *world) step(r *rand.Rand) (what string, touched ashlar.NodeID) {
 		return "register", w.randomRegister(r, name)
 	case k == 2:
 		if n := w.node(name); n != nil {
-			_ = NodesDown(&w.mem, w.now, []Lost{{n.ID, n.Session}})
+			_ = NodesDown(&w.mem, w.now, []ExpiredSession{{n.ID, n.Session}})
 		}
 		return "down", 0
 	case k == 3 && g != nil:
 		m := g.Members[r.IntN(len(g.Members))]
 		p := g.Members[g.Group.Primary()]
-		_, _ = MemberFailed(&w.mem, w.now, p.Node, g.ID, g.Epoch, m.Disk)
+		_, _ = ReplicaFailed(&w.mem, w.now, p.Node, g.ID, g.Epoch, m.Disk)
 		if m.Disk == p.Disk {
 			touched = p.Node
 		}
@@ -195,7 +195,7 @@ func (w *world) register1(t *testing.T, name string, disk byte) {
 }
 
 func FuzzRecords(f *testing.F) {
-	g := &Group{Group: ashlar.Group{ID: 1, Pool: 1, Epoch: 2, Members: []ashlar.Member{{Disk: 1, Node: 1, State: ashlar.InSync}}}, Seats: make([]Seat, 1)}
+	g := &Group{Group: ashlar.Group{ID: 1, Pool: 1, Epoch: 2, Members: []ashlar.Member{{Disk: 1, Node: 1, State: ashlar.InSync}}}, Slots: make([]Slot, 1)}
 	f.Add(byte(0), key.Encode(g))
 	f.Add(byte(1), key.Encode(&Disk{ID: 1, Path: "/d", Labels: []string{"ssd"}}))
 	f.Add(byte(2), key.Encode(&Node{ID: 1, Name: "n1"}))

@@ -147,7 +147,7 @@ func (r *reconciler) addDisk(n *wire.NodeContents, in *wire.DiskContents, firstN
 }
 
 // numberOf returns the number of a disk that the records lack. A disk does not store its number, but
-// it is a member of each of its groups.
+// it is a replica of each of its groups.
 func (r *reconciler) numberOf(in *wire.DiskContents) (ashlar.DiskID, error) {
 	count := map[ashlar.DiskID]int{}
 	for _, replica := range in.Replicas {
@@ -202,7 +202,7 @@ func (r *reconciler) group(id ashlar.PGID, epochSkip ashlar.Epoch) {
 	g := &Group{Group: ashlar.Group{ID: id, Pool: newest.Pool, Epoch: newest.Epoch + epochSkip}}
 	add := func(d ashlar.DiskID, state ashlar.MemberState) {
 		room := state == ashlar.InSync || len(g.Members) < int(src.Pool.Replicas)
-		if g.Index(d) < 0 && r.v.Disks[d] != nil && room && len(g.Members) < seatsMax {
+		if g.Index(d) < 0 && r.v.Disks[d] != nil && room && len(g.Members) < slotsMax {
 			edit(g, r.now).add(r.v.Disks[d], state)
 		}
 	}

@@ -39,7 +39,7 @@ func TestReconciliationChoosesTheReplicasThatWereInSyncLast(t *testing.T) {
 		w := &grown{world: newWorld()}
 		w.register(t, "n1", 1, 2)
 		putPool(&w.mem, &Pool{ID: 1, Name: "p", Replicas: 2})
-		key.Store(&w.mem, key.Group(1), &Group{Group: config(5, 1, 2), Seats: make([]Seat, 2)})
+		key.Store(&w.mem, key.Group(1), &Group{Group: config(5, 1, 2), Slots: make([]Slot, 2)})
 		node := &wire.NodeContents{Name: "n1"}
 		for id, replica := range c.found {
 			d := wire.DiskContents{Replicas: []wire.Replica{replica}}
@@ -86,7 +86,7 @@ func TestReconciliationKeepsTheReplicasThatAPoolHasGained(t *testing.T) {
 		node := &wire.NodeContents{Name: "n1", Disks: make([]wire.DiskContents, 3)}
 		for id := range ashlar.PGID(groups) {
 			g := ashlar.Group{ID: id + 1, Pool: 1, Epoch: 4, Members: []ashlar.Member{{Disk: 1, State: ashlar.InSync}, {Disk: 2, State: ashlar.InSync}}}
-			key.Store(&w.mem, key.Group(g.ID), &Group{Group: g, Seats: make([]Seat, 2)})
+			key.Store(&w.mem, key.Group(g.ID), &Group{Group: g, Slots: make([]Slot, 2)})
 			if g.Epoch = 6; int(id) < c.withThird {
 				g.Members = append(g.Members, ashlar.Member{Disk: 3, State: c.third})
 			}
@@ -131,7 +131,7 @@ func TestAReplicaThatLagsAfterARestoreIsNeitherInSyncNorUpToDate(t *testing.T) {
 	w.register(t, "n1", 1, 2)
 	putPool(&w.mem, &Pool{ID: 1, Name: "p", Replicas: 2})
 	members := []ashlar.Member{{Disk: 1, Node: 1, State: ashlar.InSync}, {Disk: 2, Node: 1, State: ashlar.InSync}}
-	putGroup(&w.mem, &Group{Group: ashlar.Group{ID: 1, Pool: 1, Epoch: 5, Members: members}, Seats: make([]Seat, 2)})
+	putGroup(&w.mem, &Group{Group: ashlar.Group{ID: 1, Pool: 1, Epoch: 5, Members: members}, Slots: make([]Slot, 2)})
 	w.mem.Commit()
 	v := w.view()
 	KeepInSync(&w.mem, v, w.now, 1, []wire.UUID{v.Disks[2].UUID})

@@ -20,10 +20,10 @@ const (
 
 const (
 	textMax  = 4096
-	seatsMax = 2 * ashlar.ReplicasMax
+	slotsMax = 2 * ashlar.ReplicasMax
 )
 
-// Pool is a class of storage: which disks, how many copies, how far apart.
+// Pool is a class of storage: which disks, how many replicas, how far apart.
 type Pool struct {
 	ID       uint32
 	Name     string
@@ -67,7 +67,7 @@ type Node struct {
 	Addr        string
 	Rack        string
 	Incarnation ashlar.Incarnation
-	Process     ashlar.Incarnation // that serves the incarnation, 0 if it is not witnessed
+	Process     ashlar.Incarnation // that serves the incarnation, 0 if it has no liveness connection
 	Session     ashlar.SessionID
 	Up          bool
 	Since       int64 // when Up last changed
@@ -153,10 +153,10 @@ func (d *Disk) Fields(c *wire.Codec) {
 // runs parallel to Members.
 type Group struct {
 	ashlar.Group
-	Seats []Seat
+	Slots []Slot
 }
 
-// On tells whether the group has a seat on a node.
+// On tells whether the group has a slot on a node.
 func (g *Group) On(id ashlar.NodeID) bool {
 	return slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return m.Node == id })
 }
@@ -164,12 +164,12 @@ func (g *Group) On(id ashlar.NodeID) bool {
 // clone returns a copy that can be edited.
 func (g *Group) clone() *Group {
 	out := *g
-	out.Members, out.Seats = slices.Clone(g.Members), slices.Clone(g.Seats)
+	out.Members, out.Slots = slices.Clone(g.Members), slices.Clone(g.Slots)
 	return &out
 }
 
-// Seat is what the masters note of a member.
-type Seat struct {
+// Slot is the masters' record of one replica of a group.
+type Slot struct {
 	// Since is when its state last changed; of one that failed while it was
 	// in-sync, when it had become that: how often it may fail is bounded.
 	Since    int64
@@ -182,18 +182,18 @@ func (g *Group) Fields(c *wire.Codec) {
 	wire.U32(c, &g.ID)
 	wire.U32(c, &g.Pool)
 	wire.U64(c, &g.Epoch)
-	wire.List(c, &g.Members, seatsMax, func(c *wire.Codec, m *ashlar.Member) {
+	wire.List(c, &g.Members, slotsMax, func(c *wire.Codec, m *ashlar.Member) {
 		wire.U32(c, &m.Disk)
 		wire.U32(c, &m.Node)
 		wire.U8(c, &m.State)
 	})
-	wire.List(c, &g.Seats, seatsMax, func(c *wire.Codec, s *Seat) {
+	wire.List(c, &g.Slots, slotsMax, func(c *wire.Codec, s *Slot) {
 		wire.I64(c, &s.Since)
 		wire.U8(c, &s.Failures)
 		wire.Bool(c, &s.Leave)
 	})
 	wire.Bool(c, &g.LastCopy)
-	if c.Reading() && len(g.Seats) != len(g.Members) {
-		c.Fail("placement group %d has %d replica slots but %d members", g.ID, len(g.Seats), len(g.Members))
+	if c.Reading() && len(g.Slots) != len(g.Members) {
+		c.Fail("placement group %d has %d replica slots but %d members", g.ID, len(g.Slots), len(g.Members))
 	}
 }

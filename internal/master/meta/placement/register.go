@@ -27,7 +27,7 @@ type Registered struct {
 // own, which open makes. It is refused with Busy while another data directory
 // or address or a later incarnation lives under its name, or one of its disks on another live
 // node; with Fenced if a disk is older than it was and comes from elsewhere, or
-// had the last copy of anything; with WrongCluster if a disk that nobody knows
+// had the last replica of anything; with WrongCluster if a disk that nobody knows
 // holds chunks, or a disk was removed. Repeating a registration changes nothing.
 func Register(tx Tx, now int64, open func(ashlar.NodeID) (ashlar.SessionID, error), m *wire.Register) (*Registered, error) {
 	v, err := Load(tx)
@@ -218,9 +218,9 @@ func insteadOf(d ashlar.DiskID) string {
 	return fmt.Sprintf("attach the up-to-date disk instead, or list the affected files with `ashlar lost list` and accept the older data with `ashlar disk accept %d --force`", d)
 }
 
-// lastOn refuses disks that are older than they were and had the last copy of a group:
+// lastOn refuses disks that are older than they were and had the last replica of a group:
 // what was written since is nowhere else, and who wrote it was told that it is safe. An
-// operator may go on without it, but not beside members that may have some of it: they
+// operator may go on without it, but not beside replicas that may have some of it: they
 // would never be sent what is here instead.
 func (v *View) lastOn(old outdated) error {
 	for _, g := range v.Groups {
@@ -313,8 +313,8 @@ func (v *View) moveDisk(tx Tx, d *Disk, to ashlar.NodeID) {
 }
 
 // restarted takes the disks of a node that has a new incarnation out of the
-// in-sync sets. The seat stays in-sync, and the group is marked, if nobody
-// else that could be primary has the data; a seat whose disk did not come
+// in-sync sets. The slot stays in-sync, and the group is marked, if nobody
+// else that could be primary has the data; a slot whose disk did not come
 // back goes offline. One whose disk is older than it was leaves for others that
 // are down or only up to date, too: they have what it lacks.
 func (v *View) restarted(tx Tx, now int64, node ashlar.NodeID, old outdated) {
@@ -332,11 +332,11 @@ func (v *View) restarted(tx Tx, now int64, node ashlar.NodeID, old outdated) {
 			if m.Node != node {
 				continue
 			}
-			g.Seats[i].Failures = 0 // they were another process's
+			g.Slots[i].Failures = 0 // they were another process's
 			switch serves := v.Serves(m.Disk); {
 			case m.State == ashlar.InSync && (otherInSync(g, i, up) || old[m.Disk] && otherInSync(g, i, old.not)):
 				c.set(i, back(serves))
-			case m.State == ashlar.InSync && serves && otherInSync(g, i, anyMember):
+			case m.State == ashlar.InSync && serves && otherInSync(g, i, anyReplica):
 				// The others in-sync are down: all hold the same (I-5), and this
 				// one is here. It goes on alone.
 				c.promote(i)

@@ -7,8 +7,8 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// RenewEpoch raises the epoch of a group at the request of an in-sync member, and changes nothing else.
-// The in-sync members are then in sync past everything that was changed so far.
+// RenewEpoch raises the epoch of a group at the request of an in-sync replica, and changes nothing else.
+// The in-sync replicas are then in sync past everything that was changed so far.
 func RenewEpoch(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch) error {
 	g, ok, err := getGroup(tx, id)
 	if err != nil {

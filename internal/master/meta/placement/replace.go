@@ -82,7 +82,7 @@ func (v *View) Holds(id ashlar.DiskID) bool {
 func (v *View) HoldsLast(id ashlar.DiskID) bool {
 	return slices.ContainsFunc(v.Groups, func(g *Group) bool {
 		i := g.Index(id)
-		return i >= 0 && !otherInSync(g, i, anyMember)
+		return i >= 0 && !otherInSync(g, i, anyReplica)
 	})
 }
 

@@ -88,7 +88,7 @@ func (r *reconciler) keepRedundancy(ids []ashlar.PGID) {
 	}
 }
 
-// completeReplicas counts the members of a group that have been in sync at some time.
+// completeReplicas counts the replicas of a group that have been in sync at some time.
 func (r *reconciler) completeReplicas(g *ashlar.Group) (n int) {
 	for _, m := range g.Members {
 		wasInSync := func(f foundReplica) bool { return f.disk.ID == m.Disk && f.LastInSync > 0 }

@@ -7,7 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// flaky is a group of two whose second member keeps failing.
+// flaky is a group of two whose second replica keeps failing.
 type flaky struct {
 	*grown
 	t    *testing.T
@@ -27,12 +27,12 @@ func (f *flaky) state() ashlar.MemberState {
 	return g.Members[g.Index(f.disk)].State
 }
 
-// fail has the member fail and returns how long it was left alone. It is
+// fail has the replica fail and returns how long it was left alone. It is
 // in-sync again afterwards.
 func (f *flaky) fail() time.Duration {
 	f.t.Helper()
 	g := f.view().Group(f.id)
-	done, err := MemberFailed(&f.mem, f.now, g.Members[g.Group.Primary()].Node, f.id, g.Epoch, f.disk)
+	done, err := ReplicaFailed(&f.mem, f.now, g.Members[g.Group.Primary()].Node, f.id, g.Epoch, f.disk)
 	f.must(err)
 	if !done || f.state() != ashlar.Offline {
 		f.t.Fatalf("it failed and is %v", f.state())
@@ -49,7 +49,7 @@ func (f *flaky) fail() time.Duration {
 	return waited
 }
 
-// How often clients wait for a member is bounded, and nothing else: one that
+// How often clients wait for a replica is bounded, and nothing else: one that
 // served for a while is back the sooner.
 func TestAMemberThatServedForAWhileIsTakenBackSoon(t *testing.T) {
 	for _, c := range []struct {

@@ -77,7 +77,7 @@ func (w *world) tick() error {
 	return err
 }
 
-// settle lets time pass and every syncing member catch up, and gives every
+// settle lets time pass and every syncing replica catch up, and gives every
 // consent, until nothing changes any more.
 func (w *world) settle() error {
 	for range 200 {
@@ -131,7 +131,7 @@ func (w *world) syncAll(g *Group) error {
 }
 
 // groups writes each group as "pg 1 e2: 1 2s 3x!": disks in order, s for
-// syncing, x for offline, ! for a seat to be left.
+// syncing, x for offline, ! for a slot to be left.
 func (w *world) groups(all bool) string {
 	var b strings.Builder
 	for i, g := range w.view().Groups {
@@ -142,7 +142,7 @@ func (w *world) groups(all bool) string {
 		fmt.Fprintf(&b, "pg %d e%d:", g.ID, g.Epoch)
 		for j, m := range g.Members {
 			fmt.Fprintf(&b, " %d%s", m.Disk, [...]string{"?", "", "s", "x"}[m.State])
-			if g.Seats[j].Leave {
+			if g.Slots[j].Leave {
 				b.WriteByte('!')
 			}
 		}
@@ -158,7 +158,7 @@ func (w *world) disks() string {
 	var b strings.Builder
 	v := w.view()
 	for _, id := range v.DiskIDs() {
-		fmt.Fprintf(&b, "disk %d of %s: %d seats, %d primary\n", id, v.Nodes[v.Disks[id].Node].Name, v.seats[id], v.heads[id])
+		fmt.Fprintf(&b, "disk %d of %s: %d seats, %d primary\n", id, v.Nodes[v.Disks[id].Node].Name, v.slots[id], v.primaries[id])
 	}
 	return b.String()
 }
@@ -210,14 +210,14 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) (string, error) {
 		err := w.settle()
 		return w.groups(false) + w.disks(), err
 	case "down":
-		var lost []Lost
+		var lost []ExpiredSession
 		for _, a := range d.CmdArgs {
 			n := w.node(a.Key)
-			lost = append(lost, Lost{n.ID, n.Session})
+			lost = append(lost, ExpiredSession{n.ID, n.Session})
 		}
 		return "", NodesDown(&w.mem, w.now, lost)
 	case "failed":
-		_, err := MemberFailed(&w.mem, w.now, w.node(arg("by")).ID, ashlar.PGID(number("pg")), ashlar.Epoch(number("epoch")), ashlar.DiskID(number("disk")))
+		_, err := ReplicaFailed(&w.mem, w.now, w.node(arg("by")).ID, ashlar.PGID(number("pg")), ashlar.Epoch(number("epoch")), ashlar.DiskID(number("disk")))
 		return w.groups(false), err
 	case "synced":
 		_, err := Synced(&w.mem, w.now, w.node(arg("by")).ID, ashlar.PGID(number("pg")), ashlar.Epoch(number("epoch")), ashlar.DiskID(number("disk")))
@@ -253,7 +253,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) (string, error) {
 	return "", fmt.Errorf("unknown command %s", d.Cmd)
 }
 
-// register takes name=n1 [uuid=1] inc=1 disks=(1,2) [owner=1] [life=(1,a)] [rack=a] [label=ssd].
+// register takes name=n1 [uuid=1] inc=1 disks=(1,2) [owner=1] [incarnation=(1,a)] [rack=a] [label=ssd].
 func (w *world) register(d *datadriven.TestData, arg func(string) string, number func(string) uint64) (string, error) {
 	addr := arg("addr")
 	if addr == "" {

@@ -90,7 +90,7 @@ type missedScrub struct {
 }
 
 // surplusReplicas stands for the replicas that a group has lost since its last scrub, because its pool got
-// fewer. No disk has the number 0, so older releases ignore the entry.
+// fewer. No disk has the number 0.
 var surplusReplicas = missedScrub{}
 
 func (s *groupScrub) Fields(c *wire.Codec) {
@@ -98,13 +98,13 @@ func (s *groupScrub) Fields(c *wire.Codec) {
 	wire.U32(c, &s.Group)
 	wire.I64(c, &s.Since)
 	wire.I64(c, &s.Last)
-	wire.List(c, &s.Missed, seatsMax, func(c *wire.Codec, m *missedScrub) {
+	wire.List(c, &s.Missed, slotsMax, func(c *wire.Codec, m *missedScrub) {
 		wire.U32(c, &m.Disk)
 		wire.I64(c, &m.Last)
 	})
 	wire.U64(c, &s.Pass)
 	s.Cursor.Fields(c)
-	wire.U32s(c, &s.Covered, seatsMax)
+	wire.U32s(c, &s.Covered, slotsMax)
 }
 
 func (s *groupScrub) begun() bool { return s.Cursor != wire.ChunkKey{} }
@@ -126,7 +126,7 @@ func requireScrubs(tx Tx, pool uint32) error {
 			continue
 		}
 		if !s.required() {
-			s.Missed = append(s.Missed[:min(len(s.Missed), seatsMax-1)], surplusReplicas)
+			s.Missed = append(s.Missed[:min(len(s.Missed), slotsMax-1)], surplusReplicas)
 		}
 		s.Pass, s.Cursor, s.Covered = s.Pass+1, wire.ChunkKey{}, nil
 		key.Store(tx, key.Scrub(g.ID), &s)

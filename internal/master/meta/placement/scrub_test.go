@@ -104,7 +104,7 @@ func TestAScrubContinuesUnderAnotherPrimaryAndNotesWhichReplicaItMissed(t *testi
 	}
 	r.start(1)
 	r.ok(r.settle())
-	if n := r.scrubDue(); n != r.view().Seats(1) || r.scrubs().Disks[1].Last != r.now {
+	if n := r.scrubDue(); n != r.view().Slots(1) || r.scrubs().Disks[1].Last != r.now {
 		t.Fatalf("%d scrubs after disk 1 returned: %+v", n, r.scrubs())
 	}
 }

@@ -35,7 +35,7 @@ func (v *View) Shortages(f *Facts, capacity func(pool uint32) Capacity, headroom
 		shards := v.ShardPool(p)
 		for _, id := range ids {
 			u, ok := f.usage(id)
-			replicas := v.seats[id] > 0 && v.usable(p, id) || stuck[id]
+			replicas := v.slots[id] > 0 && v.usable(p, id) || stuck[id]
 			if !ok || !replicas && (!encodes || !v.usable(shards, id)) {
 				continue
 			}

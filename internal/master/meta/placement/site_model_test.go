@@ -123,9 +123,9 @@ func (s *largeSite) addNodes(nodes, disks int, size float64) {
 
 // loseNodes takes nodes down for longer than the pools wait.
 func (s *largeSite) loseNodes(ids ...ashlar.NodeID) {
-	var lost []Lost
+	var lost []ExpiredSession
 	for _, id := range ids {
-		lost = append(lost, Lost{id, ashlar.SessionID(id)})
+		lost = append(lost, ExpiredSession{id, ashlar.SessionID(id)})
 	}
 	began := time.Now()
 	err := NodesDown(&s.tx, s.now, lost)
@@ -144,16 +144,16 @@ func (s *largeSite) loseDisk(id ashlar.DiskID) {
 // fill gives the groups random sizes that differ from their mean by up to the part spread, so that
 // about a part of the space is used. No disk becomes full.
 func (s *largeSite) fill(part, spread float64) {
-	v, space, seats := s.view(), 0.0, 0
+	v, space, slots := s.view(), 0.0, 0
 	for id := range v.Disks {
 		if v.Serves(id) {
-			space, seats = space+s.total[id], seats+v.Seats(id)
+			space, slots = space+s.total[id], slots+v.Slots(id)
 		}
 	}
 	clear(s.bytes)
 	used := map[ashlar.DiskID]float64{}
 	for _, g := range v.Groups {
-		n := part * space / float64(seats) * (1 + spread*(2*s.rng.Float64()-1))
+		n := part * space / float64(slots) * (1 + spread*(2*s.rng.Float64()-1))
 		for _, m := range g.Members {
 			n = min(n, max(0, 0.95*s.total[m.Disk]-used[m.Disk]))
 		}

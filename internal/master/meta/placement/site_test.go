@@ -34,7 +34,7 @@ func (s *largeSite) rebuild(id ashlar.DiskID) {
 	clear(s.sources)
 	s.loseDisk(id)
 	began := s.now
-	for s.view().Seats(id) > 0 && time.Duration(s.now-began) <= 4*time.Hour {
+	for s.view().Slots(id) > 0 && time.Duration(s.now-began) <= 4*time.Hour {
 		s.tick()
 	}
 	took := time.Duration(s.now - began)
@@ -260,7 +260,7 @@ func TestADegradedGroupDoesNotStopMovesOnOtherDisks(t *testing.T) {
 	s := newLargeSite(t, 1, 2, 4, 12, 1e12)
 	s.settle()
 	s.fill(0.8, 0)
-	s.commit(NodesDown(&s.tx, s.now, []Lost{{4, 4}})) // and is not replaced yet
+	s.commit(NodesDown(&s.tx, s.now, []ExpiredSession{{4, 4}})) // and is not replaced yet
 	s.addNodes(4, 12, 1e12)
 	s.step = time.Second
 	s.tick()
@@ -270,7 +270,7 @@ func TestADegradedGroupDoesNotStopMovesOnOtherDisks(t *testing.T) {
 		for i, m := range g.Members {
 			if m.State == ashlar.Syncing {
 				in[m.Disk]++
-			} else if g.Seats[i].Leave {
+			} else if g.Slots[i].Leave {
 				out[m.Disk]++
 			}
 			if in[m.Disk] > 1 || out[m.Disk] > 1 {
@@ -292,11 +292,11 @@ func TestTheEvaluatorsWorkForATickDoesNotGrowWithTheSite(t *testing.T) {
 		s.loseNodes(1)
 		s.mostKeys = 0
 		s.tick()
-		if s.view().members[1] > 0 || s.lookups > 8*len(s.total) {
-			t.Errorf("%d nodes: %d replicas are left on the lost node, after %d look-ups", nodes, s.v.members[1], s.lookups)
+		if s.view().replicas[1] > 0 || s.lookups > 8*len(s.total) {
+			t.Errorf("%d nodes: %d replicas are left on the lost node, after %d look-ups", nodes, s.v.replicas[1], s.lookups)
 		}
 		keys = append(keys, s.mostKeys)
-		if whole := must(Load(&s.tx)); !reflect.DeepEqual(whole.Groups, s.v.Groups) || !maps.Equal(whole.heads, nonZero(s.v.heads)) {
+		if whole := must(Load(&s.tx)); !reflect.DeepEqual(whole.Groups, s.v.Groups) || !maps.Equal(whole.primaries, nonZero(s.v.primaries)) {
 			t.Error("the updated view differs from the state")
 		}
 	}
@@ -351,8 +351,8 @@ func TestEveryPoolGetsGroupsWithinTheLimits(t *testing.T) {
 			t.Errorf("pool %d has %d groups", p.ID, n)
 		}
 	}
-	for node, n := range s.v.members {
-		if n > nodeMembersNew+100 {
+	for node, n := range s.v.replicas {
+		if n > nodeReplicasNew+100 {
 			t.Errorf("node %d has %d replicas", node, n)
 		}
 	}

@@ -24,8 +24,8 @@ const (
 
 func (f *Facts) slow(d ashlar.DiskID) bool { return f.Slow != nil && f.Slow(d) }
 
-// relieve asks a slow primary to hand its role to the fast in-sync member that is primary of the
-// fewest groups. If there is no such member, the slow primary keeps its role. epoch is the
+// relieve asks a slow primary to hand its role to the fast in-sync replica that is primary of the
+// fewest groups. If there is no such replica, the slow primary keeps its role. epoch is the
 // group's epoch after the tick.
 func (t *ticker) relieve(p *Pool, g *Group, epoch ashlar.Epoch) {
 	primary := g.Members[g.Group.Primary()]
@@ -34,7 +34,7 @@ func (t *ticker) relieve(p *Pool, g *Group, epoch ashlar.Epoch) {
 	}
 	var to ashlar.DiskID
 	for i, m := range g.Members {
-		if t.v.good(p, g, i) && !t.f.slow(m.Disk) && (to == 0 || t.v.heads[m.Disk] < t.v.heads[to]) {
+		if t.v.good(p, g, i) && !t.f.slow(m.Disk) && (to == 0 || t.v.primaries[m.Disk] < t.v.primaries[to]) {
 			to = m.Disk
 		}
 	}

@@ -25,7 +25,7 @@ func newFilling(disks int, diskSize uint64) *filling {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range GroupsPerDisk {
 		for pair := range slices.Chunk(rng.Perm(disks), 2) {
-			g := &Group{Seats: make([]Seat, 2)}
+			g := &Group{Slots: make([]Slot, 2)}
 			g.ID, g.Pool = ashlar.PGID(len(v.Groups)+1), 1
 			for _, n := range pair {
 				g.Members = append(g.Members, ashlar.Member{Disk: ashlar.DiskID(n + 1), Node: ashlar.NodeID(n + 1), State: ashlar.InSync})

@@ -8,7 +8,7 @@ import (
 )
 
 // Table answers which groups new data should go to, without touching the
-// state: healthy groups first, by the free space of their members. It is
+// state: healthy groups first, by the free space of their replicas. It is
 // built from a View and never changes; build another when groups or their
 // space change.
 type Table struct {
@@ -18,7 +18,7 @@ type Table struct {
 type poolTable struct {
 	ids  []ashlar.PGID
 	sums []uint64 // running sums of weights
-	full bool     // none of them has room
+	full bool     // none of them has space
 	kept uint64
 
 	spread spread
@@ -30,7 +30,7 @@ func NewTable(v *View, f *Facts) *Table {
 	for _, p := range v.Pools {
 		pt := &poolTable{}
 		t.pools[p.ID] = pt
-		pt.fill(v, p.ID, func(g *Group) uint64 { return v.room(f, g) })
+		pt.fill(v, p.ID, func(g *Group) uint64 { return v.weight(f, g) })
 		if len(pt.ids) == 0 {
 			pt.full = !f.cold(p.ID).Running // otherwise the primaries decide whether a write can wait for the encoding
 			pt.fill(v, p.ID, func(*Group) uint64 { return 1 })
@@ -67,7 +67,7 @@ func (t *poolTable) fill(v *View, pool uint32, weight func(*Group) uint64) {
 const freePart = 256
 
 // kept is the least that a disk of some groups has for what clients have closed and not
-// written: what it keeps, which is all there, as it has room besides, and a part of that.
+// written: what it keeps, which is all there, as it has space besides, and a part of that.
 func (v *View) kept(f *Facts, ids []ashlar.PGID) uint64 {
 	least := ^uint64(0)
 	for _, id := range ids {
@@ -104,9 +104,9 @@ func (v *View) health(g *Group) int {
 	return min(n, int(p.Replicas)) + 1
 }
 
-// room is the weight of a group: MiB free on its fullest member, over the
-// seats of that disk; 0 if a member is full. An unknown disk counts as 1.
-func (v *View) room(f *Facts, g *Group) uint64 {
+// weight returns a group's share of new data: MiB free on its fullest replica, over the
+// slots of that disk; 0 if a replica is full. An unknown disk counts as 1.
+func (v *View) weight(f *Facts, g *Group) uint64 {
 	least := ^uint64(0)
 	for i := range g.Members {
 		id := g.Members[i].Disk
@@ -119,7 +119,7 @@ func (v *View) room(f *Facts, g *Group) uint64 {
 		case u.writable() == 0:
 			return 0
 		default:
-			least = min(least, 1+(u.headroom()>>20)/uint64(max(1, v.seats[id])))
+			least = min(least, 1+(u.headroom()>>20)/uint64(max(1, v.slots[id])))
 		}
 	}
 	return least

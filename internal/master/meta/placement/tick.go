@@ -7,7 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// Plan is a tick. It decides what time has made due: groups to create, seats to try again, to replace
+// Plan is a tick. It decides what time has made due: groups to create, slots to try again, to replace
 // and to drop, and disks to even out. It changes neither v nor the state, so it can run beside other
 // operations.
 func (p *Planner) Plan(v *View, f *Facts) *Plan {
@@ -21,14 +21,14 @@ func (p *Planner) Plan(v *View, f *Facts) *Plan {
 	t.planDrains()
 	t.measure()
 	t.reserves = !slices.ContainsFunc(t.all, func(d *diskLoad) bool { return v.Serves(d.ID) && d.usage.Reserve == 0 })
-	p.noteDeletions(t)
+	p.recordDeletions(t)
 	t.repair()
 	for _, pool := range v.Pools {
 		if pool := t.pools[pool.ID]; !t.create(pool) && !pool.Paused {
 			t.balance(pool)
 		}
 	}
-	p.noteLeaving(t)
+	p.recordLeaving(t)
 	return t.plan
 }
 
@@ -67,39 +67,39 @@ func (t *ticker) repair() {
 			t.relieve(p.Pool, g, g.Epoch)
 		default:
 			groups, copies[g], t.busy[g.ID] = append(groups, g), t.v.inSyncDomains(g), true
-			if t.noteCopies(p, g); !p.Paused {
-				t.urgent.note(t.v, g, t.f.Now)
+			if t.recordCopies(p, g); !p.Paused {
+				t.urgent.record(t.v, g, t.f.Now)
 			}
 		}
 	}
 	t.setCentres()
 	slices.SortStableFunc(groups, func(a, b *Group) int { return cmp.Compare(copies[a], copies[b]) })
 	for _, g := range groups {
-		t.mend(t.pools[g.Pool], g)
+		t.repairGroup(t.pools[g.Pool], g)
 	}
 }
 
-// stays tells whether a seat counts as one of those the group should have.
+// stays tells whether a slot counts as one of those the group should have.
 func (t *ticker) stays(p *Pool, g *Group, i int) bool {
 	return t.eligible(p, g, i) && !t.duplicate(p, g, i)
 }
 
-// eligible reports whether a seat could stay, regardless of the other seats.
+// eligible reports whether a slot could stay, regardless of the other slots.
 func (t *ticker) eligible(p *Pool, g *Group, i int) bool {
 	d := t.v.Disks[g.Members[i].Disk]
-	return d != nil && !g.Seats[i].Leave && (d.Failed == "" || d.Stalled()) && !t.v.Draining(d.ID) && t.v.fits(p, d) &&
+	return d != nil && !g.Slots[i].Leave && (d.Failed == "" || d.Stalled()) && !t.v.Draining(d.ID) && t.v.fits(p, d) &&
 		(d.Away == 0 || !t.f.since(d.Away, t.f.RepairTime(p))) && !t.cutOff(p, g, i)
 }
 
-// cutOff tells whether a member was not reached by its primary for as long as a disk may
+// cutOff tells whether a replica was not reached by its primary for as long as a disk may
 // be away, though the masters hear both: perhaps their nodes never reach each other. It
 // goes on being tried until another has its data.
 func (t *ticker) cutOff(p *Pool, g *Group, i int) bool {
 	return g.Members[i].State == ashlar.Syncing && t.f.silent(g, i) >= t.f.RepairTime(p)
 }
 
-// mend does for one group what is due.
-func (t *ticker) mend(p *poolLoad, old *Group) {
+// repairGroup makes the changes of one group that are due.
+func (t *ticker) repairGroup(p *poolLoad, old *Group) {
 	c := edit(old.clone(), t.f.Now)
 	g, epoch := c.g, old.Epoch
 	t.count(old, -1)
@@ -115,7 +115,7 @@ func (t *ticker) mend(p *poolLoad, old *Group) {
 		t.keep(p.Pool, c)
 		t.replace(p, c)
 		t.v.trim(c, p.Pool)
-		t.urgent.note(t.v, g, t.f.Now)
+		t.urgent.record(t.v, g, t.f.Now)
 	}
 	t.count(g, 1)
 	t.unsettled = append(t.unsettled, g)
@@ -132,10 +132,10 @@ func (t *ticker) mend(p *poolLoad, old *Group) {
 	}
 }
 
-// replace adds the seats that a group lacks.
+// replace adds the slots that a group lacks.
 func (t *ticker) replace(p *poolLoad, c *change) {
 	g := c.g
-	for stay := t.staying(p.Pool, g); stay < int(p.Replicas) && len(g.Members) < seatsMax; stay++ {
+	for stay := t.staying(p.Pool, g); stay < int(p.Replicas) && len(g.Members) < slotsMax; stay++ {
 		d := t.choose(p, g, uint64(g.ID), t.v.inSyncDomains(g) < int(p.Replicas))
 		if d == nil || t.urgent.holds(t.v, g, d.Disk) {
 			return
@@ -148,11 +148,11 @@ func (t *ticker) replace(p *poolLoad, c *change) {
 	}
 }
 
-// keep takes back seats that were to be left for a move, if the group needs them
+// keep takes back slots that were to be left for a move, if the group needs them
 // because the move has lost its other end.
 func (t *ticker) keep(p *Pool, c *change) {
 	for i := range c.g.Members {
-		s := &c.g.Seats[i]
+		s := &c.g.Slots[i]
 		if !s.Leave || c.g.Members[i].State != ashlar.InSync {
 			continue
 		}
@@ -166,11 +166,11 @@ func (t *ticker) keep(p *Pool, c *change) {
 	}
 }
 
-// retry begins to catch up offline seats whose disks serve. That includes a duplicate, which
+// retry begins to catch up offline slots whose disks serve. That includes a duplicate, which
 // protects against the failure of a disk until it is replaced.
 func (t *ticker) retry(p *Pool, c *change) {
 	for i := range c.g.Members {
-		m, s := &c.g.Members[i], &c.g.Seats[i]
+		m, s := &c.g.Members[i], &c.g.Slots[i]
 		if m.State != ashlar.Offline || !t.v.Serves(m.Disk) || !t.eligible(p, c.g, i) {
 			continue
 		}
@@ -182,20 +182,20 @@ func (t *ticker) retry(p *Pool, c *change) {
 	}
 }
 
-// good tells whether a seat holds everything and may be relied on from now on.
+// good tells whether a slot holds everything and may be relied on from now on.
 func (v *View) good(p *Pool, g *Group, i int) bool {
 	m := &g.Members[i]
-	return m.State == ashlar.InSync && !g.Seats[i].Leave && v.Serves(m.Disk) && !v.Draining(m.Disk) && v.fits(p, v.Disks[m.Disk])
+	return m.State == ashlar.InSync && !g.Slots[i].Leave && v.Serves(m.Disk) && !v.Draining(m.Disk) && v.fits(p, v.Disks[m.Disk])
 }
 
-// wholeWithout tells whether a group has all its copies even without seat i.
+// wholeWithout tells whether a group has all its replicas even without slot i.
 func (v *View) wholeWithout(p *Pool, g *Group, i int) bool {
 	return v.domainsOf(p, g, func(j int) bool { return j != i && v.good(p, g, j) }) >= int(p.Replicas)
 }
 
-// trim drops the seats that a group has beyond what its pool asks for, once
+// trim drops the slots that a group has beyond what its pool asks for, once
 // enough good ones are in-sync in different failure domains. The primary's own
-// seat is never dropped here: that needs its consent.
+// slot is never dropped here: that needs its consent.
 func (v *View) trim(c *change, p *Pool) {
 	var keep []ashlar.DiskID
 	for i, m := range c.g.Members {

@@ -11,22 +11,21 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A member is up to date if it left the in-sync set and the group has not been
-// changed since. It can replace the in-sync members when none of them serves.
+// A replica is up to date if it left the in-sync set and the group has not been
+// changed since. It can replace the in-sync replicas when none of them serves.
 //
 // The evidence is the absence of a report: a primary completes no change in an
-// epoch with a member outside the in-sync set until Changed is logged (compare
-// up_thru in Ceph). A member reports before a catch-up modifies it, because a catch-up
+// epoch with a replica outside the in-sync set until Changed is logged (compare
+// up_thru in Ceph). A replica reports before a catch-up modifies it, because a catch-up
 // that is cut short can leave less than there was.
 //
-// Earlier releases neither report nor keep this state, so:
+// Two rules keep an outdated list from being used:
 //
 //   - The list is dropped when the primary is an incarnation that did not promise
-//     to report (Track). A member without that promise leaves the list.
-//   - The list is a record of its own and names the group's epoch. A leader of an
-//     earlier release raises the epoch without it, which makes the list void.
+//     to report (Track). A replica without that promise leaves the list.
+//   - The list is a record of its own, and is valid only for the epoch that it names.
 
-// upToDate is the record of a group's up-to-date members.
+// upToDate is the record of a group's up-to-date replicas.
 type upToDate struct {
 	Group ashlar.PGID
 	Epoch ashlar.Epoch
@@ -37,7 +36,7 @@ func (u *upToDate) Fields(c *wire.Codec) {
 	key.Version(c, recordV1)
 	wire.U32(c, &u.Group)
 	wire.U64(c, &u.Epoch)
-	wire.U32s(c, &u.Disks, seatsMax)
+	wire.U32s(c, &u.Disks, slotsMax)
 }
 
 // tracking is the record of the incarnations of a node that report changes.
@@ -78,8 +77,8 @@ func Track(tx Tx, dir wire.UUID, inc ashlar.Incarnation) error {
 	return nil
 }
 
-// Changed records a member's report that it changes a group in an epoch. After the primary's, no
-// member outside the in-sync set is up to date any more. Another member changes only its own replica.
+// Changed records a replica's report that it changes a group in an epoch. After the primary's, no
+// replica outside the in-sync set is up to date any more. Another replica changes only its own replica.
 func Changed(tx Tx, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch) error {
 	g, ok, err := getGroup(tx, id)
 	if err != nil {
@@ -111,7 +110,7 @@ func dropUpToDate(tx Tx, id ashlar.PGID) {
 	}
 }
 
-// carryUpToDate writes the up-to-date members of the epoch that the change begins.
+// carryUpToDate writes the up-to-date replicas of the epoch that the change begins.
 // The group's epoch is raised already.
 func (c *change) carryUpToDate(tx Tx) {
 	g := c.g
@@ -148,13 +147,13 @@ func (v *View) loadUpToDate(tx Tx) error {
 	return err
 }
 
-// UpToDate tells whether the member on a disk is outside the in-sync set and has
+// UpToDate tells whether the replica on a disk is outside the in-sync set and has
 // missed no change.
 func (v *View) UpToDate(g *Group, d ashlar.DiskID) bool {
 	return slices.Contains(v.upToDate[g.ID], d)
 }
 
-// UpToDateDisks returns the disks of a group's up-to-date members.
+// UpToDateDisks returns the disks of a group's up-to-date replicas.
 func UpToDateDisks(tx Tx, id ashlar.PGID) ([]ashlar.DiskID, error) {
 	g, ok, err := getGroup(tx, id)
 	if err != nil || !ok {
@@ -167,22 +166,22 @@ func UpToDateDisks(tx Tx, id ashlar.PGID) ([]ashlar.DiskID, error) {
 	return u.Disks, nil
 }
 
-// CleanupDelay is how long deletions and merges leave a group alone after a member has left it.
+// CleanupDelay is how long deletions and merges leave a group alone after a replica has left it.
 const CleanupDelay = 2 * time.Minute
 
-// DelaysCleanup tells whether deletions and merges must wait, because they would outdate a member
+// DelaysCleanup tells whether deletions and merges must wait, because they would outdate a replica
 // that has just left. It may be the first node of a shutdown, and the others may never return.
 func (v *View) DelaysCleanup(g *Group, now int64) bool {
 	for i, m := range g.Members {
-		if v.UpToDate(g, m.Disk) && time.Duration(now-g.Seats[i].Since).Abs() < CleanupDelay {
+		if v.UpToDate(g, m.Disk) && time.Duration(now-g.Slots[i].Since).Abs() < CleanupDelay {
 			return true
 		}
 	}
 	return false
 }
 
-// successor returns the index of an up-to-date member that passes a test, preferring
-// a member that serves; -1 if there is none.
+// successor returns the index of an up-to-date replica that passes a test, preferring
+// a replica that serves; -1 if there is none.
 func (v *View) successor(g *Group, ok func(*ashlar.Member) bool) int {
 	best := -1
 	for i := range g.Members {
@@ -194,10 +193,10 @@ func (v *View) successor(g *Group, ok func(*ashlar.Member) bool) int {
 	return best
 }
 
-// serving is the test for a member whose disk serves.
+// serving is the test for a replica whose disk serves.
 func (v *View) serving(m *ashlar.Member) bool { return v.Serves(m.Disk) }
 
-// promote makes member i the only in-sync member.
+// promote makes replica i the only in-sync replica.
 func (c *change) promote(i int) {
 	for j := range c.g.Members {
 		if j != i && c.g.Members[j].State == ashlar.InSync {
@@ -208,8 +207,8 @@ func (c *change) promote(i int) {
 	c.g.LastCopy, c.hit = true, true
 }
 
-// Candidates returns, by node, the up-to-date members that serve in groups where no
-// in-sync member does. The caller sends each request to its node and calls Promote if
+// Candidates returns, by node, the up-to-date replicas that serve in groups where no
+// in-sync replica does. The caller sends each request to its node and calls Promote if
 // the node confirms.
 func (v *View) Candidates() map[ashlar.NodeID][]wire.CheckReplica {
 	out := map[ashlar.NodeID][]wire.CheckReplica{}
@@ -228,8 +227,8 @@ func (v *View) mayPromote(g *Group, d ashlar.DiskID) bool {
 	return v.UpToDate(g, d) && v.Serves(d) && !otherInSync(g, -1, v.serving)
 }
 
-// Promote makes confirmed candidates the only in-sync members of their groups. It skips
-// those whose group has changed. The members that they replace do not serve, so their
+// Promote makes confirmed candidates the only in-sync replicas of their groups. It skips
+// those whose group has changed. The replicas that they replace do not serve, so their
 // leases are over (I-6).
 func Promote(tx Tx, now int64, confirmed []wire.CheckReplica) error {
 	for _, q := range confirmed {
@@ -254,7 +253,7 @@ func Promote(tx Tx, now int64, confirmed []wire.CheckReplica) error {
 }
 
 // AwaitsCleanReplica tells whether registering an unclean disk now could make it the
-// only in-sync member of a group that has a better one: another member that is in-sync or
+// only in-sync replica of a group that has a better one: another replica that is in-sync or
 // up to date and is not known to be unclean. live tells whether a node is known to run.
 func (v *View) AwaitsCleanReplica(disk wire.UUID, live func(ashlar.NodeID) bool, unclean func(wire.UUID) bool) bool {
 	d := v.diskByUUID(disk)

@@ -62,7 +62,7 @@ func (r *rig) startAs(i int, owner uint64) error {
 func (r *rig) stop(nodes ...int) {
 	for _, i := range nodes {
 		n := r.view().Nodes[ashlar.NodeID(i)]
-		r.ok(NodesDown(&r.mem, r.now, []Lost{{n.ID, n.Session}}))
+		r.ok(NodesDown(&r.mem, r.now, []ExpiredSession{{n.ID, n.Session}}))
 	}
 }
 
@@ -204,7 +204,7 @@ func TestAnUncleanDiskAwaitsOnlyABetterReplica(t *testing.T) {
 	}
 }
 
-// The model counts the writes that each replica has. Whatever happens, an in-sync member has all.
+// The model counts the writes that each replica has. Whatever happens, an in-sync replica has all.
 func TestInSyncMembersHaveEveryWrite(t *testing.T) {
 	type replica struct {
 		group ashlar.PGID

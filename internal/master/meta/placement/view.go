@@ -20,10 +20,10 @@ type View struct {
 	Sets      []*ShardSet           // in the order of their IDs
 	positions map[ashlar.DiskID]int // see Positions
 
-	seats map[ashlar.DiskID]int // seats not about to be left
-	heads map[ashlar.DiskID]int // seats that are primary
+	slots     map[ashlar.DiskID]int // slots not about to be left
+	primaries map[ashlar.DiskID]int // slots that are primary
 
-	members map[ashlar.NodeID]int // all seats
+	replicas map[ashlar.NodeID]int // all slots
 
 	upToDate map[ashlar.PGID][]ashlar.DiskID   // as of Load
 	shared   map[ashlar.DiskID]wire.SharedDisk // disks that share a file system or a drive
@@ -34,7 +34,7 @@ type View struct {
 func newView() *View {
 	return &View{
 		Nodes: map[ashlar.NodeID]*Node{}, Disks: map[ashlar.DiskID]*Disk{},
-		seats: map[ashlar.DiskID]int{}, heads: map[ashlar.DiskID]int{}, members: map[ashlar.NodeID]int{},
+		slots: map[ashlar.DiskID]int{}, primaries: map[ashlar.DiskID]int{}, replicas: map[ashlar.NodeID]int{},
 		upToDate: map[ashlar.PGID][]ashlar.DiskID{}, shared: map[ashlar.DiskID]wire.SharedDisk{},
 	}
 }
@@ -90,13 +90,13 @@ func (v *View) loadHardware(tx Tx) (err error) {
 // count adds a group to the tallies, or takes it off with by -1.
 func (v *View) count(g *Group, by int) {
 	for i := range g.Members {
-		v.members[g.Members[i].Node] += by
-		if !g.Seats[i].Leave {
-			v.seats[g.Members[i].Disk] += by
+		v.replicas[g.Members[i].Node] += by
+		if !g.Slots[i].Leave {
+			v.slots[g.Members[i].Disk] += by
 		}
 	}
 	if p := g.Primary(); p >= 0 {
-		v.heads[g.Members[p].Disk] += by
+		v.primaries[g.Members[p].Disk] += by
 	}
 }
 
@@ -122,14 +122,14 @@ func findGroup(groups []*Group, id ashlar.PGID) (int, bool) {
 	return slices.BinarySearchFunc(groups, id, func(g *Group, id ashlar.PGID) int { return int(g.ID) - int(id) })
 }
 
-// GroupsOn returns the groups that have a seat on a node, by id. The view must come from Load or Update.
+// GroupsOn returns the groups that have a slot on a node, by id. The view must come from Load or Update.
 func (v *View) GroupsOn(id ashlar.NodeID) []*Group { return v.byNode[id] }
 
 // indexByNode builds the index of GroupsOn.
 func (v *View) indexByNode() {
-	v.byNode = make(map[ashlar.NodeID][]*Group, len(v.members))
-	for id, seats := range v.members {
-		v.byNode[id] = make([]*Group, 0, seats)
+	v.byNode = make(map[ashlar.NodeID][]*Group, len(v.replicas))
+	for id, slots := range v.replicas {
+		v.byNode[id] = make([]*Group, 0, slots)
 	}
 	for _, g := range v.Groups {
 		for _, m := range g.Members {
@@ -180,11 +180,11 @@ func (v *View) Serves(id ashlar.DiskID) bool {
 	return n != nil && n.Up
 }
 
-// nodeDown reports whether the node of a member is marked down.
+// nodeDown reports whether the node of a replica is marked down.
 func (v *View) nodeDown(m ashlar.Member) bool { return v.Nodes[m.Node] != nil && !v.Nodes[m.Node].Up }
 
-// Seats returns how many groups have a seat on a disk.
-func (v *View) Seats(id ashlar.DiskID) int { return v.seats[id] }
+// Slots returns how many groups have a slot on a disk.
+func (v *View) Slots(id ashlar.DiskID) int { return v.slots[id] }
 
 // Draining tells whether a disk is to be emptied.
 func (v *View) Draining(id ashlar.DiskID) bool {
@@ -197,7 +197,7 @@ func (v *View) Draining(id ashlar.DiskID) bool {
 }
 
 // Resolved returns a group as it is handed out: with the address and
-// incarnation of every member's node.
+// incarnation of every replica's node.
 func (v *View) Resolved(g *Group) ashlar.Group {
 	out := g.Group
 	out.Members = slices.Clone(g.Members)
@@ -213,7 +213,7 @@ func (v *View) Resolved(g *Group) ashlar.Group {
 	return out
 }
 
-// OnNode returns the groups that have a seat on a node, resolved, by id.
+// OnNode returns the groups that have a slot on a node, resolved, by id.
 func (v *View) OnNode(id ashlar.NodeID) []ashlar.Group {
 	var out []ashlar.Group
 	for _, g := range v.GroupsOn(id) {

@@ -13,7 +13,7 @@ import (
 // is accepted encodes to what was read.
 func FuzzRecords(f *testing.F) {
 	for n, r := range []key.Record{
-		&Session{Name: "a", State: Open, Floor: 1}, &fenceRecord{Session: 1, Done: true}, &end{NotBefore: 2},
+		&Session{Name: "a", State: Open, LowWater: 1}, &fenceRecord{Session: 1, Done: true}, &end{NotBefore: 2},
 		&result{Reply: &wire.Empty{}}, &result{Reply: &wire.ErrorMessage{What: ashlar.Exist, Op: "make"}},
 	} {
 		f.Add(uint8(n), key.Encode(r))

@@ -13,7 +13,7 @@ func KeyOf(tx key.Tx, id ashlar.SessionID) (wire.KeyID, error) {
 	return wire.KeyID(n), err
 }
 
-// CountOf returns how many sessions of a key are open, or lost and not swept.
+// CountOf returns how many sessions of a key are open, or expired and not swept.
 func CountOf(tx key.Tx, of wire.KeyID) (n int, err error) {
 	var ids []ashlar.SessionID
 	lo, hi := key.Range(0, key.KindSessionKey)

@@ -8,13 +8,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// FloorStep is how far a session's lowest unanswered sequence runs ahead of
-// its floor before results are dropped: the session's record is written, and
+// LowWaterStep is how far a session's lowest unanswered sequence runs ahead of
+// its low-water mark before results are dropped: the session's record is written, and
 // results are deleted, once in so many operations.
-const FloorStep = 64
+const LowWaterStep = 64
 
 // Kept results of one session are at most this many.
-const resultsMax = FloorStep + ashlar.SessionWindow
+const resultsMax = LowWaterStep + ashlar.SessionWindow
 
 // result is the record of an operation's result: a reply or an error.
 type result struct {
@@ -33,9 +33,9 @@ func Begin(tx key.Tx, s *Session, seq, lowest uint64) (reply wire.Message, failu
 	switch {
 	case seq == 0:
 		err = ashlar.E("session", ashlar.Invalid, "", errors.New("the request has no sequence number (a bug or version mismatch in the sender)"))
-	case seq < s.Floor || seq < lowest:
+	case seq < s.LowWater || seq < lowest:
 		err = ashlar.E("session", ashlar.OutcomeUnknown, "", nil)
-	case seq-max(lowest, s.Floor) >= ashlar.SessionWindow:
+	case seq-max(lowest, s.LowWater) >= ashlar.SessionWindow:
 		err = ashlar.E("session", ashlar.Overloaded, "", errors.New("the client's session has too many requests in progress"))
 	}
 	if err != nil {
@@ -64,7 +64,7 @@ func Outcome(tx key.Tx, m *wire.Outcome) (*wire.OutcomeReply, error) {
 		return nil, err
 	case s != nil && s.State == Open:
 		return nil, ashlar.E("outcome", ashlar.NotReady, "", errors.New("the outcome of the request is not final yet, because the session that sent it is still open"))
-	case s == nil || m.Seq < s.Floor:
+	case s == nil || m.Seq < s.LowWater:
 		return nil, ashlar.E("outcome", ashlar.OutcomeUnknown, "", nil)
 	}
 	kept, err := Kept(tx, m.Session, m.Seq)
@@ -114,17 +114,17 @@ func Keep(tx key.Tx, s *Session, seq, lowest uint64, reply wire.Message, failure
 	raise(tx, s, lowest)
 }
 
-// raise raises a session's floor to lowest once it is FloorStep ahead. Begin
-// admits nothing SessionWindow above lowest and every Keep leaves the floor
-// less than FloorStep below it: no result is at or above floor+resultsMax,
+// raise raises a session's low-water mark to lowest once it is LowWaterStep ahead. Begin
+// admits nothing SessionWindow above lowest and every Keep leaves the low-water mark
+// less than LowWaterStep below it: no result is at or above LowWater+resultsMax,
 // which bounds the deletions.
 func raise(tx key.Tx, s *Session, lowest uint64) {
-	if lowest < s.Floor+FloorStep {
+	if lowest < s.LowWater+LowWaterStep {
 		return
 	}
-	for seq := s.Floor; seq < min(lowest, s.Floor+resultsMax); seq++ {
+	for seq := s.LowWater; seq < min(lowest, s.LowWater+resultsMax); seq++ {
 		tx.Delete(key.Result(s.ID, seq))
 	}
-	s.Floor = lowest
+	s.LowWater = lowest
 	key.Store(tx, key.Session(s.ID), s)
 }

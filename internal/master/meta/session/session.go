@@ -1,14 +1,14 @@
 // Package session decides what the masters know of sessions: who there is,
 // which operations of each have been answered and how (I-3), and which are
-// lost and fenced (I-7). It is pure, like all of meta: heartbeats, dead
+// expired and fenced (I-7). It is pure, like all of meta: heartbeats, dead
 // thresholds and acknowledgements of fences are the leader's, who calls these
 // functions when it has seen them.
 //
-// A session's life:
+// The states of a session:
 //
 //	Open --Close--> ended, swept at once
-//	Open --Lose---> Lost: a fence entry every chunkserver has to acknowledge
-//	Lost --FenceDone--> Fenced: nothing of it can be applied any more
+//	Open --Expire--> Expired: a fence entry every chunkserver has to acknowledge
+//	Expired --FenceDone--> Fenced: nothing of it can be applied any more
 //	Fenced --Sweep, after its last ticket's expiry--> gone, with its fence
 //
 // Everything here is in the log and survives a crash.
@@ -25,10 +25,10 @@ type State uint8
 
 // The states. They are in the store: do not renumber.
 const (
-	Open   State = 1
-	Closed State = 2
-	Lost   State = 3
-	Fenced State = 4
+	Open    State = 1
+	Closed  State = 2
+	Expired State = 3
+	Fenced  State = 4
 )
 
 // String returns the state in words.
@@ -38,7 +38,7 @@ func (s State) String() string {
 		return "open"
 	case Closed:
 		return "closed"
-	case Lost:
+	case Expired:
 		return "lost"
 	case Fenced:
 		return "fenced"
@@ -55,10 +55,10 @@ type Session struct {
 	Node        ashlar.NodeID // of a chunkserver's session, else 0
 	State       State
 	Opened      int64
-	// Floor: results below it are dropped and requests below it refused.
-	Floor  uint64
-	Fence  uint64 // revision of its fence, once lost
-	Leases bool   // it may hold leases
+	// LowWater is the sequence number below which results are dropped and requests are refused.
+	LowWater uint64
+	Fence    uint64 // revision of its fence, once expired
+	Leases   bool   // it may hold leases
 	// Process is the process of the cluster that it ends with, 0 for none.
 	Process ashlar.Incarnation
 }
@@ -74,7 +74,7 @@ func (s *Session) Fields(c *wire.Codec) {
 	wire.U32(c, &s.Node)
 	wire.U8(c, &s.State)
 	wire.I64(c, &s.Opened)
-	wire.U64(c, &s.Floor)
+	wire.U64(c, &s.LowWater)
 	wire.U64(c, &s.Fence)
 	wire.Bool(c, &s.Leases)
 	if v >= 3 {
@@ -151,7 +151,7 @@ func Make(tx key.Tx, now int64, r *Request) (s *Session, existed bool, err error
 	}
 	s = &Session{
 		ID: ashlar.InPartition[ashlar.SessionID](0, n), Name: r.Name, Incarnation: r.Incarnation,
-		Nonce: r.Nonce, Node: r.Node, State: Open, Opened: now, Floor: 1, Leases: r.Leases, Process: r.Process,
+		Nonce: r.Nonce, Node: r.Node, State: Open, Opened: now, LowWater: 1, Leases: r.Leases, Process: r.Process,
 	}
 	key.Store(tx, key.Session(s.ID), s)
 	if r.Key != 0 {
@@ -214,11 +214,11 @@ func Close(tx key.Tx, id ashlar.SessionID) error {
 	return nil
 }
 
-// Lose declares a session lost and fences it (I-7). dropAt is the expiry of
+// Expire declares a session expired and fences it (I-7). dropAt is the expiry of
 // the last ticket it was given, in operation time. The revision is that of
-// the fence; a session lost before keeps the one it has. 0 means that there
+// the fence; a session that has expired before keeps the one it has. 0 means that there
 // was nothing to fence.
-func Lose(tx key.Tx, id ashlar.SessionID, dropAt int64) (revision uint64, err error) {
+func Expire(tx key.Tx, id ashlar.SessionID, dropAt int64) (revision uint64, err error) {
 	s, err := Get(tx, id)
 	if err != nil || s == nil || s.State != Open {
 		if s != nil {
@@ -229,7 +229,7 @@ func Lose(tx key.Tx, id ashlar.SessionID, dropAt int64) (revision uint64, err er
 	if s.Fence, err = key.Next(tx, 0, key.CounterFence); err != nil {
 		return 0, err
 	}
-	s.State = Lost
+	s.State = Expired
 	key.Store(tx, key.Session(id), s)
 	key.Store(tx, key.Fence(s.Fence), &fenceRecord{Session: id, DropAt: dropAt})
 	return s.Fence, nil
@@ -240,7 +240,7 @@ func Lose(tx key.Tx, id ashlar.SessionID, dropAt int64) (revision uint64, err er
 // the list until its last ticket has expired.
 func FenceDone(tx key.Tx, id ashlar.SessionID) error {
 	s, err := Get(tx, id)
-	if err != nil || s == nil || s.State != Lost {
+	if err != nil || s == nil || s.State != Expired {
 		return err
 	}
 	var f fenceRecord
@@ -364,7 +364,7 @@ func EndAll(tx key.Tx) error {
 	all, err := List(tx)
 	for i := range all {
 		if s := &all[i]; err == nil && s.State == Open {
-			s.Floor = ^uint64(0)
+			s.LowWater = ^uint64(0)
 			key.Store(tx, key.Session(s.ID), s)
 			err = Close(tx, s.ID)
 		}

@@ -59,7 +59,7 @@ func TestARetriedOpenOfALostSessionMakesANewOne(t *testing.T) {
 	var m metatest.Mem
 	r := session.Request{Name: "x", Incarnation: 7, Nonce: 1}
 	a := open(t, &m, r)
-	if _, err := session.Lose(&m, a.ID, 10); err != nil {
+	if _, err := session.Expire(&m, a.ID, 10); err != nil {
 		t.Fatal(err)
 	}
 	b := open(t, &m, r)
@@ -89,14 +89,14 @@ func TestAFenceStaysUntilAcknowledgedAndTheLastTicketIsOver(t *testing.T) {
 	var m metatest.Mem
 	a := open(t, &m, session.Request{Name: "a", Incarnation: 1, Nonce: 1})
 	b := open(t, &m, session.Request{Name: "b", Incarnation: 2})
-	rev, err := session.Lose(&m, a.ID, 100)
+	rev, err := session.Expire(&m, a.ID, 100)
 	if err != nil || rev != 1 {
 		t.Fatal(rev, err)
 	}
-	if again, _ := session.Lose(&m, a.ID, 900); again != rev {
+	if again, _ := session.Expire(&m, a.ID, 900); again != rev {
 		t.Errorf("lost twice: fences %d and %d", rev, again)
 	}
-	if rev, _ := session.Lose(&m, b.ID, 50); rev != 2 {
+	if rev, _ := session.Expire(&m, b.ID, 50); rev != 2 {
 		t.Errorf("second fence has revision %d", rev)
 	}
 	check := func(now int64, wantA, wantB, fences, unfenced string) {
@@ -119,7 +119,7 @@ func TestAFenceStaysUntilAcknowledgedAndTheLastTicketIsOver(t *testing.T) {
 	check(100, "gone", "lost", "[{2 2}]", "[{2 2}]")
 	_ = session.FenceDone(&m, b.ID)
 	check(100, "gone", "gone", "[]", "[]")
-	if rev, err := session.Lose(&m, a.ID, 1); rev != 0 || err != nil {
+	if rev, err := session.Expire(&m, a.ID, 1); rev != 0 || err != nil {
 		t.Errorf("losing what is gone: %d, %v", rev, err)
 	}
 	if err := session.Close(&m, a.ID); err != nil {
@@ -195,8 +195,8 @@ func TestAFloorNeverGoesBack(t *testing.T) {
 	session.Keep(&m, s, 500, 500, &wire.Empty{}, nil)
 	session.Keep(&m, s, 501, 2, &wire.Empty{}, nil) // an older request arriving late
 	s, err := session.Get(&m, s.ID)
-	if err != nil || s.Floor != 500 {
-		t.Errorf("floor %d, %v", s.Floor, err)
+	if err != nil || s.LowWater != 500 {
+		t.Errorf("floor %d, %v", s.LowWater, err)
 	}
 }
 

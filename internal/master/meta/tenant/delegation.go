@@ -36,7 +36,7 @@ func (t Table) MayDelegate(ino ashlar.Inode) (bool, error) {
 	return s.access.write == 0 && !s.denied() && len(list) < HoldersMax, err
 }
 
-// Delegate stores the note of a new delegation. MayDelegate must have allowed it.
+// Delegate stores the entry of a new delegation. MayDelegate must have allowed it.
 func (t Table) Delegate(id ashlar.SessionID, n wire.Note) error {
 	if err := t.Put(id, []wire.Note{n}); err != nil {
 		return err
@@ -63,35 +63,35 @@ func (t Table) undelegate(ino ashlar.Inode, d wire.Delegation) error {
 }
 
 // DropStaleDelegations is a migration for the index of a file's delegations, whose key is k. A leader
-// before 0.8.0 deleted notes without updating the index.
+// before 0.8.0 deleted entries without updating the index.
 func DropStaleDelegations(tx key.Tx, _ int64, k []byte) error {
 	t, ino := Table{Tx: tx}, ashlar.Inode(key.Tail64(k, 0))
 	list, err := t.Delegations(ino)
 	for i := 0; i < len(list) && err == nil; i++ {
-		if _, ok := tx.Get(key.Note(list[i].Tenant, list[i].Key)); !ok {
+		if _, ok := tx.Get(key.NFSEntry(list[i].Tenant, list[i].Key)); !ok {
 			err = t.undelegate(ino, list[i])
 		}
 	}
 	return err
 }
 
-// Revoke ends a delegation. Its note stays without the mark, so that the next host tells the client.
+// Revoke ends a delegation. Its entry stays without the mark, so that the next host tells the client.
 func (t Table) Revoke(ino ashlar.Inode, d wire.Delegation) error {
-	var n note
-	found, err := key.Load(t.Tx, key.Note(d.Tenant, d.Key), &n)
+	var n entry
+	found, err := key.Load(t.Tx, key.NFSEntry(d.Tenant, d.Key), &n)
 	if err != nil {
 		return err
 	}
 	if found {
 		n.Access = 0
-		key.Store(t.Tx, key.Note(d.Tenant, d.Key), &n)
+		key.Store(t.Tx, key.NFSEntry(d.Tenant, d.Key), &n)
 	}
 	return t.undelegate(ino, d)
 }
 
-// CountDelegations returns how many delegations a tenant holds.
+// CountDelegations returns how many delegations an NFS client holds.
 func (t Table) CountDelegations(id ashlar.SessionID) (n uint32, err error) {
-	err = t.Notes(id, 0, func(x wire.Note) bool {
+	err = t.Entries(id, 0, func(x wire.Note) bool {
 		if x.Delegated() != 0 {
 			n++
 		}

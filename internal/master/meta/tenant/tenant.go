@@ -1,15 +1,15 @@
 // Package tenant keeps what clients of gateways have, so that it outlives a gateway: who they are, which session
-// acts for each, that session's notes, and how files are open. Their locks are package lock's, under their IDs.
+// acts for each, that session's entries, and how files are open. Their locks are package lock's, under their IDs.
 // It is pure, like all of meta.
 //
 // Local invariants:
 //
-//	T-1  Something is done for a tenant only by its host, in the present turn. It gets another host
+//	T-1  Something is done for an NFS client only by its host, in the present ownership epoch. It gets another host
 //	     only when that has left it, or can do nothing any more (I-7).
-//	T-2  The Share record of an inode counts the notes that name it, and is there exactly if any does.
-//	T-3  No note is for an access that another note of its inode denies.
-//	T-4  A tenant that has a host loses locks and notes against the host's will only while it has lapsed.
-//	T-5  The Delegations record of a file lists every note that is a delegation of the file.
+//	T-2  The Share record of an inode counts the entries that name it, and is there exactly if any does.
+//	T-3  No entry is for an access that another entry of its inode denies.
+//	T-4  An NFS client that has a host loses locks and entries against the host's will only while it has expired.
+//	T-5  The Delegations record of a file lists every entry that is a delegation of the file.
 package tenant
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Table is the tenants of a state.
+// Table is the NFS clients of a state.
 type Table struct {
 	Tx key.Tx
 	// Acts tells whether something of a session may still take effect.
@@ -29,7 +29,7 @@ type Table struct {
 	Denied func(ino ashlar.Inode, denied bool) error
 }
 
-// record is a tenant as it is stored.
+// record is an NFS client as it is stored.
 type record struct{ wire.Tenant }
 
 func (r *record) Fields(c *wire.Codec) {
@@ -41,14 +41,14 @@ var errNone = ashlar.E("tenant", ashlar.NotExist, "", nil)
 
 func (t Table) load(id ashlar.SessionID) (*record, error) {
 	r := new(record)
-	ok, err := key.Load(t.Tx, key.Tenant(id), r)
+	ok, err := key.Load(t.Tx, key.NFSClient(id), r)
 	if err == nil && !ok {
 		err = errNone
 	}
 	return r, err
 }
 
-// Get returns a tenant. A host that can do nothing any more is none.
+// Get returns an NFS client. A host that can do nothing any more is none.
 func (t Table) Get(id ashlar.SessionID) (*wire.Tenant, error) {
 	r, err := t.load(id)
 	if err != nil {
@@ -63,18 +63,18 @@ func (t Table) Get(id ashlar.SessionID) (*wire.Tenant, error) {
 
 // Find is Get by address and name.
 func (t Table) Find(at, name string) (*wire.Tenant, error) {
-	id, _, err := key.LoadNumber(t.Tx, key.TenantName(at, name))
+	id, _, err := key.LoadNumber(t.Tx, key.NFSClientName(at, name))
 	if err != nil {
 		return nil, err
 	}
 	return t.Get(ashlar.SessionID(id))
 }
 
-// List returns up to limit tenants from an ID on.
+// List returns up to limit NFS clients from an ID on.
 func (t Table) List(from ashlar.SessionID, limit int) ([]*wire.Tenant, error) {
 	var ids []ashlar.SessionID
-	_, hi := key.Range(0, key.KindTenant)
-	t.Tx.Scan(key.Tenant(from), hi, func(k, _ []byte) bool {
+	_, hi := key.Range(0, key.KindNFSClient)
+	t.Tx.Scan(key.NFSClient(from), hi, func(k, _ []byte) bool {
 		ids = append(ids, ashlar.SessionID(key.Tail64(k, 0)))
 		return len(ids) < limit
 	})
@@ -88,7 +88,7 @@ func (t Table) List(from ashlar.SessionID, limit int) ([]*wire.Tenant, error) {
 	return out, nil
 }
 
-// Take makes a session the host of a tenant (T-1).
+// Take makes a session the host of an NFS client (T-1).
 func (t Table) Take(host ashlar.SessionID, m *wire.TakeTenant) (*wire.Tenant, error) {
 	x, err := t.Find(m.At, m.Name)
 	switch {
@@ -98,7 +98,7 @@ func (t Table) Take(host ashlar.SessionID, m *wire.TakeTenant) (*wire.Tenant, er
 			return nil, err
 		}
 		x = &wire.Tenant{Turn: wire.Turn{ID: ashlar.SessionID(n)}, At: m.At, Name: m.Name, Label: m.Label, Keep: m.Keep}
-		key.StoreNumber(t.Tx, key.TenantName(m.At, m.Name), x.ID)
+		key.StoreNumber(t.Tx, key.NFSClientName(m.At, m.Name), x.ID)
 	case err != nil:
 		return nil, err
 	case x.Host != 0 && x.Host != host:
@@ -106,12 +106,12 @@ func (t Table) Take(host ashlar.SessionID, m *wire.TakeTenant) (*wire.Tenant, er
 	}
 	x.Host = host
 	x.Number++
-	t.DeleteLapse(x.ID)
-	key.Store(t.Tx, key.Tenant(x.ID), &record{*x})
+	t.DeleteExpiry(x.ID)
+	key.Store(t.Tx, key.NFSClient(x.ID), &record{*x})
 	return x, nil
 }
 
-// Hosted returns a tenant if a session is its host in a turn (T-1).
+// Hosted returns an NFS client if a session is its host in an ownership epoch (T-1).
 func (t Table) Hosted(host ashlar.SessionID, turn wire.Turn) (*wire.Tenant, error) {
 	r, err := t.load(turn.ID)
 	if errors.Is(err, ashlar.NotExist) || err == nil && (r.Host != host || r.Turn != turn) {
@@ -120,21 +120,21 @@ func (t Table) Hosted(host ashlar.SessionID, turn wire.Turn) (*wire.Tenant, erro
 	return &r.Tenant, err
 }
 
-// Leave has a tenant be without a host.
+// Leave removes the host of an NFS client.
 func (t Table) Leave(x *wire.Tenant) {
 	x.Host = 0
-	key.Store(t.Tx, key.Tenant(x.ID), &record{*x})
+	key.Store(t.Tx, key.NFSClient(x.ID), &record{*x})
 }
 
-// Relabel changes the label under which a tenant is listed.
+// Relabel changes the label under which an NFS client is listed.
 func (t Table) Relabel(x *wire.Tenant, label string) {
 	x.Label = label
-	key.Store(t.Tx, key.Tenant(x.ID), &record{*x})
+	key.Store(t.Tx, key.NFSClient(x.ID), &record{*x})
 }
 
-// Forget removes a tenant that has neither notes nor locks.
+// Forget removes an NFS client that has neither entries nor locks.
 func (t Table) Forget(x *wire.Tenant) {
-	t.DeleteLapse(x.ID)
-	t.Tx.Delete(key.Tenant(x.ID))
-	t.Tx.Delete(key.TenantName(x.At, x.Name))
+	t.DeleteExpiry(x.ID)
+	t.Tx.Delete(key.NFSClient(x.ID))
+	t.Tx.Delete(key.NFSClientName(x.At, x.Name))
 }

@@ -17,7 +17,7 @@ type Cluster struct {
 	authority *trust.Authority
 	secret    []byte
 	trust     *wire.Trust
-	nodes     []*trust.Ring
+	nodes     []*trust.KeyRing
 }
 
 // New returns a cluster whose nodes have a secret.
@@ -52,17 +52,17 @@ func (c *Cluster) Credential(h wire.Holder, hosts ...string) *trust.Credential {
 	return credential
 }
 
-// Node returns the ring of a new node.
-func (c *Cluster) Node(name string, hosts ...string) *trust.Ring {
-	r := trust.NewRing(c.secret, c.Credential(wire.Holder{Kind: wire.HolderNode, Name: name}, hosts...))
+// Node returns the key ring of a new node.
+func (c *Cluster) Node(name string, hosts ...string) *trust.KeyRing {
+	r := trust.NewKeyRing(c.secret, c.Credential(wire.Holder{Kind: wire.HolderNode, Name: name}, hosts...))
 	r.SetTrust(c.trust)
 	c.nodes = append(c.nodes, r)
 	return r
 }
 
-// Key returns the ring of a client with a new key.
-func (c *Cluster) Key(name string, rights wire.Rights) *trust.Ring {
-	return trust.NewRing(nil, c.Credential(wire.Holder{Kind: wire.HolderKey, Name: name, Rights: rights}))
+// Key returns the key ring of a client with a new key.
+func (c *Cluster) Key(name string, rights wire.Rights) *trust.KeyRing {
+	return trust.NewKeyRing(nil, c.Credential(wire.Holder{Kind: wire.HolderKey, Name: name, Rights: rights}))
 }
 
 // Change changes what the nodes know.
@@ -78,7 +78,7 @@ func (c *Cluster) Change(f func(*wire.Trust)) {
 	}
 }
 
-// Revoke revokes the credential of a ring.
-func (c *Cluster) Revoke(r *trust.Ring) {
+// Revoke revokes the credential of a key ring.
+func (c *Cluster) Revoke(r *trust.KeyRing) {
 	c.Change(func(t *wire.Trust) { t.Revoked = append(t.Revoked, r.Credential().Holder.ID) })
 }

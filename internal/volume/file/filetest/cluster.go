@@ -218,7 +218,7 @@ func (cl *Client) ExpireWhile(meanwhile func()) {
 
 // fence ends a session and releases what it holds. c.mu must be held.
 func (c *Cluster) fence(id ashlar.SessionID) {
-	if _, err := session.Lose(&c.tx, id, c.tick()); err != nil {
+	if _, err := session.Expire(&c.tx, id, c.tick()); err != nil {
 		panic(err)
 	}
 	if err := session.FenceDone(&c.tx, id); err != nil {

@@ -20,7 +20,7 @@ func (w *waits) apply(err error) {
 		w.q.Discard()
 		return
 	}
-	parked, outcomes, _ := w.q.Settle()
+	parked, outcomes, _ := w.q.Commit()
 	if parked != nil {
 		w.answer[parked.WaitID] = make(chan lock.Outcome, 1)
 	}

@@ -241,18 +241,18 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 
 // evaluatePastLapsed evaluates an operation, and removes the lapsed tenants in its way. c.mu must be held.
 func (c *Cluster) evaluatePastLapsed(env *meta.Env, o *wire.Operation) (wire.Message, error) {
-	lapsed, err := meta.Tenants(&c.tx).LapsedRivals(o.For.ID, meta.OpensOf(o.Body))
+	lapsed, err := meta.NFSClients(&c.tx).ExpiredRivals(o.For.ID, meta.OpensOf(o.Body))
 	for err == nil {
 		if len(lapsed) == 0 {
 			r, _, err := c.leasing.Evaluate(&c.tx, env, o)
-			h := meta.AsLapsedHolder(err)
+			h := meta.AsExpiredHolder(err)
 			if h == nil {
 				return r, err
 			}
 			lapsed = append(lapsed, h.Turn)
 		}
 		var more bool
-		if _, more, _, err = meta.RemoveLapsed(&c.tx, env, lapsed[0]); !more {
+		if _, more, _, err = meta.RemoveExpiredClient(&c.tx, env, lapsed[0]); !more {
 			lapsed = lapsed[1:]
 		}
 		c.waits.apply(err)
@@ -319,7 +319,7 @@ func (c *Cluster) DelayNextCut() (finish func() error) {
 	}
 }
 
-// finishCut makes a logged cut and its change. c.mu must be held.
+// finishLayerChange makes a logged cut and its change. c.mu must be held.
 func (c *Cluster) finishCut(n *meta.NeedLayerChange, env *meta.Env) error {
 	c.cutObject(n)
 	done := *env

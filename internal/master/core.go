@@ -18,8 +18,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// lead is the core of the leader for one term. It implements leader.Leader.
-type lead struct {
+// leaderCore is the state of the leader during one term. It implements leader.Leader.
+type leaderCore struct {
 	m    *Master
 	term uint64
 	over overlay
@@ -71,12 +71,12 @@ type lead struct {
 
 	preconditions leasing.Preconditions
 
-	totals     totals
-	views      viewCache
-	promotions promotions
-	cuts       cuts
-	racks      sync.Map // by member ID, of the masters that are not chunkservers
-	refused    sync.Map // refusedNode by node name
+	totals       totals
+	views        viewCache
+	promotions   promotions
+	layerChanges layerChanges
+	racks        sync.Map // by member ID, of the masters that are not chunkservers
+	refused      sync.Map // refusedNode by node name
 
 	outgrown chan ashlar.Inode // files whose layouts need a limit
 	grown    leader.Signal     // outgrown has a new file
@@ -89,9 +89,9 @@ type lead struct {
 	wg     sync.WaitGroup
 }
 
-// newLead constructs the core and the features of a term. The caller must load and start it, or cancel it.
-func newLead(m *Master, term uint64) *lead {
-	l := &lead{
+// newLeaderCore constructs the core and the features of a term. The caller must load and start it, or cancel it.
+func newLeaderCore(m *Master, term uint64) *leaderCore {
+	l := &leaderCore{
 		m: m, term: term, done: m.store.Applied(),
 		queue: make(chan *request, queueMax), wake: make(chan struct{}, 1), voids: make(chan struct{}, 1),
 		sessions: map[ashlar.SessionID]*clientSession{}, servers: map[ashlar.NodeID]*server{}, figures: map[wire.UUID]figures{}, restarts: restarts{},
@@ -101,12 +101,12 @@ func newLead(m *Master, term uint64) *lead {
 	l.record = termRecord{Start: l.done, Nonce: rand.Uint64()}
 	l.evaluator.l = l
 	l.evaluator.tx.store, l.evaluator.tx.over = m.cfg.wrapReader(m.store), &l.over
-	l.cuts.init()
+	l.layerChanges.init()
 	l.opens.init()
 	l.locks.init()
 	l.leasing = leasing.Tables{Leases: l.leases, Opens: &l.opens}
 	l.preconditions = leasing.Preconditions{Tables: &l.leasing, Clock: m.clk, Timeout: m.cfg.Dead, Changes: leasing.Changes{Term: term}}
-	l.leases.OnExclusiveEnd = l.preconditions.Changes.NoteWriter
+	l.leases.OnExclusiveEnd = l.preconditions.Changes.RecordWriter
 	l.failureProven, l.nodesChanged = l.wakeups.Failure.Subscribe(), l.wakeups.Placement.Subscribe()
 	l.queue <- newRequest(l.announce)
 
@@ -118,7 +118,7 @@ func newLead(m *Master, term uint64) *lead {
 	f := newFeatures(l)
 	l.features, l.table = f, newTable(f.all)
 	l.baseEnv = meta.Env{
-		Outgrown: l.noteOutgrown, Cluster: l.table.apply, Placer: f.space, Space: f.space, Spreader: f.space,
+		Outgrown: l.queueOutgrown, Cluster: l.table.apply, Placer: f.space, Space: f.space, Spreader: f.space,
 		Quotas: volume.QuotaLog{Term: l.info}, TrashRetention: int64(f.trash.Retention()),
 		Summarize: f.buckets.RequestSummaries, StepsMax: m.cfg.BucketStepsMax,
 	}
@@ -126,7 +126,7 @@ func newLead(m *Master, term uint64) *lead {
 }
 
 // loadFeatures reads the state that the core and the features keep in memory.
-func (l *lead) loadFeatures(tx meta.Tx) error {
+func (l *leaderCore) loadFeatures(tx meta.Tx) error {
 	for _, f := range l.features.all {
 		if f.Load != nil {
 			if err := f.Load(tx); err != nil {
@@ -138,7 +138,7 @@ func (l *lead) loadFeatures(tx meta.Tx) error {
 }
 
 // load reads the core's state.
-func (l *lead) load(tx meta.Tx) error {
+func (l *leaderCore) load(tx meta.Tx) error {
 	cluster, err := meta.LoadCluster(tx)
 	if err != nil {
 		return err
@@ -156,7 +156,7 @@ func (l *lead) load(tx meta.Tx) error {
 }
 
 // start begins the term. Metadata of an earlier release is converted before any other work starts.
-func (l *lead) start() {
+func (l *leaderCore) start() {
 	l.wg.Go(l.evaluate)
 	l.wg.Go(func() {
 		if l.features.releases.Convert(l.ctx) == nil {
@@ -165,7 +165,7 @@ func (l *lead) start() {
 	})
 }
 
-func (l *lead) startWork() {
+func (l *leaderCore) startWork() {
 	l.wakeups.Failure.Notify() // a process may have exited while this master was a follower
 	l.wg.Go(l.detectFailures)
 	l.wg.Go(l.completeFences)
@@ -176,15 +176,15 @@ func (l *lead) startWork() {
 	}
 }
 
-func (l *lead) Term() *leader.Term { return l.info }
+func (l *leaderCore) Term() *leader.Term { return l.info }
 
-func (l *lead) Call(ctx context.Context, addr string, request, reply wire.Message) error {
+func (l *leaderCore) Call(ctx context.Context, addr string, request, reply wire.Message) error {
 	return l.m.cfg.RPC.Call(ctx, addr, request, reply)
 }
 
 // stop ends everything of the term; who still waits is told that there is
 // another leader.
-func (l *lead) stop() {
+func (l *leaderCore) stop() {
 	l.cancel()
 	l.mu.Lock()
 	waiting := l.inflight
@@ -204,7 +204,7 @@ func (l *lead) stop() {
 	}
 }
 
-func (l *lead) Go(f func()) bool {
+func (l *leaderCore) Go(f func()) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.closed {
@@ -236,7 +236,7 @@ func (p *proposal) fail(err error) {
 }
 
 // applied is called by the apply goroutine when the store has entries.
-func (l *lead) applied(entries []consensusEntry, accepted []bool) {
+func (l *leaderCore) applied(entries []consensusEntry, accepted []bool) {
 	var done, lost []*proposal
 	l.mu.Lock()
 	for i, e := range entries {
@@ -246,7 +246,7 @@ func (l *lead) applied(entries []consensusEntry, accepted []bool) {
 			l.inflight[0] = nil
 			l.inflight = l.inflight[1:]
 			if p.index == e.Index && e.Term == l.term && accepted[i] {
-				l.over.settle(p.index, p.ops)
+				l.over.dropApplied(p.index, p.ops)
 				done = append(done, p)
 			} else {
 				lost = append(lost, p)
@@ -270,7 +270,7 @@ func (l *lead) applied(entries []consensusEntry, accepted []bool) {
 }
 
 // void makes the evaluator discard what it evaluated.
-func (l *lead) void() {
+func (l *leaderCore) void() {
 	l.voided.Store(true)
 	l.signal()
 	select {
@@ -279,7 +279,7 @@ func (l *lead) void() {
 	}
 }
 
-func (l *lead) signal() {
+func (l *leaderCore) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default:

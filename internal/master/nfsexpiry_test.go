@@ -13,7 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// lapsed returns a lapsed tenant that has locked a file and denies writing to it.
+// expired returns an expired NFS client that has locked a file and denies writing to it.
 func (c *cluster) lapsed(conn *masterconn.Conn, name string, ino ashlar.Inode) *hosted {
 	c.t.Helper()
 	x := c.take(conn, name, false)
@@ -23,7 +23,7 @@ func (c *cluster) lapsed(conn *masterconn.Conn, name string, ino ashlar.Inode) *
 	return x
 }
 
-// comesBack reports whether a lapsed tenant was still there.
+// comesBack reports whether an expired NFS client was still there.
 func (h *hosted) comesBack() bool {
 	h.c.t.Helper()
 	err := h.conn.Do(h.ctx, root, &wire.LapseTenant{}, nil)
@@ -34,7 +34,7 @@ func (h *hosted) comesBack() bool {
 }
 
 // T-4.
-func TestALapsedTenantGoesWhenAnotherWantsWhatItHolds(t *testing.T) {
+func TestAnExpiredClientGoesWhenAnotherWantsWhatItHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
@@ -98,15 +98,15 @@ func TestARequestThatAlreadyWaitsGetsTheLockOfATenantThatLapses(t *testing.T) {
 	})
 }
 
-func TestALapsedClientIsRemovedAfterADay(t *testing.T) {
+func TestAnExpiredClientIsRemovedAfterADay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		conn := c.dial("host")
 		old, recent := c.take(conn, "old", false), c.take(conn, "recent", false)
 		c.change(func(tx meta.Tx, env *meta.Env) error {
-			t, now := meta.Tenants(tx), env.Timestamp()
-			return errors.Join(t.Lapse(old.turn, now-int64(24*time.Hour)-1), t.Lapse(recent.turn, now))
+			t, now := meta.NFSClients(tx), env.Timestamp()
+			return errors.Join(t.ExpireLease(old.turn, now-int64(24*time.Hour)-1), t.ExpireLease(recent.turn, now))
 		})
 		advance(nfs.SweepEvery + time.Second)
 		if old.comesBack() || !recent.comesBack() {

@@ -9,9 +9,9 @@ import (
 
 // However many clients come, each has some of what disks keep, and all together no more
 // than that. What one had who is gone is there for others some time later.
-func TestAllowancesTogetherAreNoMoreThanDisksKeep(t *testing.T) {
+func TestReservationsTogetherAreNoMoreThanDisksKeep(t *testing.T) {
 	const kept = 128 << 20
-	var a allowances
+	var a reservations
 	now := clock.Time(1)
 	sum := func() (sum uint64) {
 		for _, x := range a.m {
@@ -27,8 +27,8 @@ func TestAllowancesTogetherAreNoMoreThanDisksKeep(t *testing.T) {
 		}
 	}
 	first := a.grant(recipient{0, 1}, kept, now)
-	now = now.Add(allowanceKept + 1)
-	if n := a.grant(recipient{0, 1}, kept, now); n != kept/allowancePart || n <= first || len(a.m) != 1 {
+	now = now.Add(reservationKept + 1)
+	if n := a.grant(recipient{0, 1}, kept, now); n != kept/reservationPart || n <= first || len(a.m) != 1 {
 		t.Errorf("%d bytes when the others are gone, and %d before", n, first)
 	}
 	if n := a.grant(recipient{0, 1}, 0, now); n != 0 {

@@ -17,14 +17,14 @@ const (
 	proveTogether = 100 * time.Millisecond
 	// provePoll is how often the leader looks for those notices.
 	provePoll = time.Millisecond
-	// witnessedMax is how many processes without a connection are remembered.
-	witnessedMax = 1024
+	// disconnectedMax is how many processes without a connection are remembered.
+	disconnectedMax = 1024
 )
 
-// witnesses knows the processes of the cluster's nodes, and which of them are proven dead.
+// livenessTable knows the processes of the cluster's nodes, and which of them are proven dead.
 // A follower keeps it too, because it may lead after the leader's process has died.
 // See "Proof of death" in docs/internals/protocol/cluster.md.
-type witnesses struct {
+type livenessTable struct {
 	m  *Master
 	wg sync.WaitGroup
 
@@ -34,30 +34,30 @@ type witnesses struct {
 	ended  []ashlar.Incarnation // oldest first
 }
 
-// process is one process of the cluster, from its first witness connection.
+// process is one process of the cluster, from its first liveness connection.
 type process struct {
 	id           ashlar.Incarnation
 	name         string
 	last         wire.Witness
-	open         int        // witness connections
+	open         int        // liveness connections
 	disconnected clock.Time // when the last of them ended
 	dead         bool       // its death notice has arrived
 }
 
-func newWitnesses(m *Master) *witnesses {
-	return &witnesses{m: m, by: map[ashlar.Incarnation]*process{}}
+func newLivenessTable(m *Master) *livenessTable {
+	return &livenessTable{m: m, by: map[ashlar.Incarnation]*process{}}
 }
 
-// witness takes a witness connection.
-func (m *Master) witness(_ context.Context, r *rpc.Request) (wire.Message, error) {
+// acceptLiveness takes a liveness connection.
+func (m *Master) acceptLiveness(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	if err := nodeOnly(r); err != nil {
 		return nil, err
 	}
 	q := *r.Msg.(*wire.Witness)
-	if m.cfg.NoWitness || q.Digest == [len(q.Digest)]byte{} || r.Peer.Local || r.Peer.Incarnation == 0 {
+	if m.cfg.NoProofOfDeath || q.Digest == [len(q.Digest)]byte{} || r.Peer.Local || r.Peer.Incarnation == 0 {
 		return &wire.Empty{}, nil
 	}
-	m.witnesses.take(r.Peer, &q, r.Conn)
+	m.liveness.take(r.Peer, &q, r.Conn)
 	if n := m.node.Load(); n != nil && q.Member != 0 && q.Life > 0 {
 		// Its log is locked: the lives before are over.
 		n.MemberStarted(uint64(q.Member), q.Life)
@@ -65,7 +65,7 @@ func (m *Master) witness(_ context.Context, r *rpc.Request) (wire.Message, error
 	return &wire.Empty{}, nil
 }
 
-func (w *witnesses) take(peer *rpc.Peer, q *wire.Witness, conn *rpc.ServerConn) {
+func (w *livenessTable) take(peer *rpc.Peer, q *wire.Witness, conn *rpc.ServerConn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed {
@@ -88,9 +88,9 @@ func (w *witnesses) take(peer *rpc.Peer, q *wire.Witness, conn *rpc.ServerConn) 
 	})
 }
 
-// disconnect records the end of a witness connection. That proves nothing, because an attacker on
+// disconnect records the end of a liveness connection. That proves nothing, because an attacker on
 // the network can forge a FIN or a reset.
-func (w *witnesses) disconnect(p *process) {
+func (w *livenessTable) disconnect(p *process) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if p.open--; p.open > 0 {
@@ -98,7 +98,7 @@ func (w *witnesses) disconnect(p *process) {
 	}
 	p.disconnected = w.m.clk.Now()
 	w.ended = append(w.ended, p.id)
-	for len(w.ended) > witnessedMax {
+	for len(w.ended) > disconnectedMax {
 		if old := w.by[w.ended[0]]; old != nil && old.open == 0 {
 			delete(w.by, old.id)
 		}
@@ -108,7 +108,7 @@ func (w *witnesses) disconnect(p *process) {
 
 // verify takes a process for dead if the notice matches the digest that the process announced (I-6).
 // The notice comes from an unauthenticated connection.
-func (w *witnesses) verify(notice *wire.DeathNotice) {
+func (w *livenessTable) verify(notice *wire.DeathNotice) {
 	digest := notice.Digest()
 	w.mu.Lock()
 	p := w.by[notice.Process]
@@ -123,13 +123,13 @@ func (w *witnesses) verify(notice *wire.DeathNotice) {
 	if n := w.m.node.Load(); n != nil && last.Member != 0 {
 		n.LeaderIsDead(uint64(last.Member), last.Life)
 	}
-	if l := w.m.lead.Load(); l != nil {
+	if l := w.m.core.Load(); l != nil {
 		l.wakeups.Failure.Notify()
 	}
 }
 
 // isDead tells whether a process is proven dead.
-func (w *witnesses) isDead(id ashlar.Incarnation) bool {
+func (w *livenessTable) isDead(id ashlar.Incarnation) bool {
 	if id == 0 {
 		return false
 	}
@@ -140,7 +140,7 @@ func (w *witnesses) isDead(id ashlar.Incarnation) bool {
 }
 
 // undecided reports whether a death notice may be on its way, because a connection has just ended.
-func (w *witnesses) undecided() bool {
+func (w *livenessTable) undecided() bool {
 	now := w.m.clk.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -153,7 +153,7 @@ func (w *witnesses) undecided() bool {
 }
 
 // close ends it; the master's context is over.
-func (w *witnesses) close() {
+func (w *livenessTable) close() {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()
@@ -161,9 +161,9 @@ func (w *witnesses) close() {
 }
 
 // awaitOthers waits, briefly, while other deaths are being proven.
-func (l *lead) awaitOthers() {
+func (l *leaderCore) awaitOthers() {
 	end := l.m.clk.Now().Add(proveTogether)
-	for l.m.witnesses.undecided() && l.m.clk.Now().Before(end) && l.ctx.Err() == nil {
+	for l.m.liveness.undecided() && l.m.clk.Now().Before(end) && l.ctx.Err() == nil {
 		t := timeout(l.m.clk, provePoll)
 		select {
 		case <-t.c:

@@ -10,32 +10,32 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// LapsedHolder is the error of a request that conflicts with a lock of a lapsed tenant. Nothing was
-// done. The caller removes the tenant and evaluates the request again.
-type LapsedHolder struct{ wire.Turn }
+// ExpiredHolder is the error of a request that conflicts with a lock of an expired NFS client. Nothing was
+// done. The caller removes the NFS client and evaluates the request again.
+type ExpiredHolder struct{ wire.Turn }
 
-func (e *LapsedHolder) Error() string {
+func (e *ExpiredHolder) Error() string {
 	return fmt.Sprintf("the lock is held by NFS client %d, whose lease has expired", uint64(e.ID))
 }
 
-// checkLapsed returns a *LapsedHolder if a lock conflicts with a lock of another, lapsed tenant.
-func (o *op) checkLapsed(t *table, s ashlar.SessionID, l *wire.Lock) error {
-	if o.env.Lapsed == nil {
+// checkExpiredHolders returns an *ExpiredHolder if a lock conflicts with a lock of another, expired NFS client.
+func (o *op) checkExpiredHolders(t *table, s ashlar.SessionID, l *wire.Lock) error {
+	if o.env.LeaseExpiry == nil {
 		return nil
 	}
 	in, _ := t.conflicts(s, l)
 	for _, h := range in {
-		switch lapse, lapsed, err := o.env.Lapsed(h.session); {
+		switch lapse, lapsed, err := o.env.LeaseExpiry(h.session); {
 		case err != nil:
 			return err
 		case lapsed && h.session != s:
-			return &LapsedHolder{lapse.Turn}
+			return &ExpiredHolder{lapse.Turn}
 		}
 	}
 	return nil
 }
 
-// Blockers returns the sessions and tenants whose locks of files keep another one waiting.
+// Blockers returns the sessions and NFS clients whose locks of files keep another one waiting.
 func Blockers(tx key.Tx, q *Queue) (map[ashlar.SessionID]bool, error) {
 	o, blockers := &op{tx: tx}, map[ashlar.SessionID]bool{}
 	for _, ino := range slices.Sorted(maps.Keys(q.inodes)) {

@@ -5,15 +5,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A truncation completes once its cut is logged, even if the NFS gateway that asked for it has lost the client.
+// A truncation completes once its layer change is logged, even if the NFS gateway that asked for it has lost the client.
 // The next gateway must therefore not repeat it (I-3).
 
 // BeginLayerChange is namespace.BeginLayerChange. For the truncation of an NFS client, it also stores the progress record.
 func BeginLayerChange(tx Tx, n *NeedLayerChange) error {
-	if err := namespace.BeginLayerChange(tx, n); err != nil || !truncatesForTenant(n) {
+	if err := namespace.BeginLayerChange(tx, n); err != nil || !truncatesForNFSClient(n) {
 		return err
 	}
-	t := Tenants(tx)
+	t := NFSClients(tx)
 	if _, err := t.Hosted(n.Op.Session, n.Op.For.Turn); err != nil {
 		return err
 	}
@@ -21,16 +21,16 @@ func BeginLayerChange(tx Tx, n *NeedLayerChange) error {
 }
 
 // FinishLayerChange is Namespace.FinishLayerChange. If an NFS client's truncation is still pending, because its gateway has lost the
-// client, it first applies the whole request, which may set other attributes too. env.LayerChangeDone must include the cut.
+// client, it first applies the whole request, which may set other attributes too. env.LayerChangeDone must include the layer change.
 func FinishLayerChange(tx Tx, env *Env, n *NeedLayerChange) error {
-	if truncatesForTenant(n) && namespace.LayerChangeIsPending(tx, n.Layer) {
+	if truncatesForNFSClient(n) && namespace.LayerChangeIsPending(tx, n.Layer) {
 		_, _, _ = evaluateBody(tx, env, n.Op) // a refused request writes nothing, and the size is set below
 	}
 	return Namespace.FinishLayerChange(tx, env.Timestamp(), n.Layer)
 }
 
-// truncatesForTenant reports whether a cut is the truncation of a request with a progress record.
-func truncatesForTenant(n *NeedLayerChange) bool {
+// truncatesForNFSClient reports whether a layer change is the truncation of a request with a progress record.
+func truncatesForNFSClient(n *NeedLayerChange) bool {
 	if n.Op == nil || len(n.Op.For.Value) == 0 || n.Freeze {
 		return false
 	}

@@ -14,31 +14,31 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Tenants returns those of a state.
-func Tenants(tx Tx) tenant.Table {
+// NFSClients returns the table of NFS clients.
+func NFSClients(tx Tx) tenant.Table {
 	return tenant.Table{
 		Tx: tx,
 		Acts: func(id ashlar.SessionID) (bool, error) {
 			s, err := session.Get(tx, id)
-			return s != nil && (s.State == session.Open || s.State == session.Lost), err // I-7
+			return s != nil && (s.State == session.Open || s.State == session.Expired), err // I-7
 		},
 		Denied: func(ino ashlar.Inode, denied bool) error { return namespace.SetDenied(tx, ino, denied) },
 	}
 }
 
-// evaluateFor evaluates an operation that is done for a tenant.
+// evaluateFor evaluates an operation that is done for an NFS client.
 func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note string, err error) {
 	if !wire.OfTenant(o.Body) {
 		return nil, "", ashlar.E("tenant", ashlar.Invalid, fmt.Sprintf("%T", o.Body), nil)
 	}
-	t := Tenants(tx)
+	t := NFSClients(tx)
 	x, err := t.Hosted(o.Session, o.For.Turn)
 	if err != nil {
 		return nil, "", err
 	}
 	switch m := o.Body.(type) {
 	case *wire.GetNotes:
-		list, err := someNotes(t, x.ID, m.From)
+		list, err := someEntries(t, x.ID, m.From)
 		return &wire.Notes{List: list}, "", err
 	case *wire.TestHeld:
 		return &wire.TenantAnswer{Yes: lock.Holds(tx, x.ID, m.Inode, m.Owner)}, "", nil
@@ -55,10 +55,10 @@ func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note s
 		}
 		return &wire.Empty{}, fmt.Sprintf("tenant %d left", uint64(x.ID)), err
 	case *wire.LapseTenant:
-		note, err := lapseTenant(tx, env, x.Turn, m.Lapsed)
+		note, err := setLeaseExpired(tx, env, x.Turn, m.Lapsed)
 		return &wire.Empty{}, note, err
 	case *wire.ClearTenant:
-		more, note, err := clearTenant(tx, env, x, m.Forget)
+		more, note, err := clearNFSClient(tx, env, x, m.Forget)
 		return &wire.TenantAnswer{Yes: !more}, note, err
 	}
 	reply, note, err = evaluateBody(tx, env, o)
@@ -78,9 +78,9 @@ func putProgress(t tenant.Table, of *wire.Tenancy, reply wire.Message) error {
 	return t.Put(of.ID, []wire.Note{{Key: of.Key, Value: slices.Concat(of.Value, result[:])}})
 }
 
-// evaluateTenants evaluates what anybody may ask about tenants.
-func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string, handled bool, err error) {
-	t := Tenants(tx)
+// evaluateNFSClients evaluates what anybody may ask about NFS clients.
+func evaluateNFSClients(tx Tx, o *wire.Operation) (reply wire.Message, note string, handled bool, err error) {
+	t := NFSClients(tx)
 	switch m := o.Body.(type) {
 	case *wire.FindTenant:
 		if m.ID != 0 {
@@ -89,16 +89,16 @@ func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string,
 			reply, err = t.Find(m.At, m.Name)
 		}
 	case *wire.TakeTenant:
-		reply, note, err = takeTenant(t, o.Session, m)
+		reply, note, err = takeNFSClient(t, o.Session, m)
 	case *wire.AdoptTenant:
-		reply, note, err = takeTenant(t, o.Session, &m.TakeTenant)
+		reply, note, err = takeNFSClient(t, o.Session, &m.TakeTenant)
 	case *wire.RecallDelegations: // package leasing has waited for them
 		reply = &wire.Empty{}
 	case *wire.ListTenants:
-		reply, err = listTenants(t, m)
+		reply, err = listNFSClients(t, m)
 	case *wire.ListLapses:
 		r := new(wire.LapseList)
-		r.List, err = t.Lapses(m.From, wire.TenantsMax)
+		r.List, err = t.Expiries(m.From, wire.TenantsMax)
 		reply = r
 	case *wire.TestShare:
 		r := new(wire.TenantAnswer)
@@ -113,36 +113,36 @@ func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string,
 	return reply, note, true, nil
 }
 
-func takeTenant(t tenant.Table, host ashlar.SessionID, m *wire.TakeTenant) (x *wire.Tenant, note string, err error) {
+func takeNFSClient(t tenant.Table, host ashlar.SessionID, m *wire.TakeTenant) (x *wire.Tenant, note string, err error) {
 	if x, err = t.Take(host, m); err != nil {
 		return nil, "", err
 	}
 	return x, fmt.Sprintf("tenant %d taken, turn %d: %q", uint64(x.ID), x.Number, x.Label), nil
 }
 
-// someNotes returns as many as a message takes.
-func someNotes(t tenant.Table, id ashlar.SessionID, from uint64) (list []wire.Note, err error) {
-	err = t.Notes(id, from, func(n wire.Note) bool {
+// someEntries returns as many as a message takes.
+func someEntries(t tenant.Table, id ashlar.SessionID, from uint64) (list []wire.Note, err error) {
+	err = t.Entries(id, from, func(n wire.Note) bool {
 		list = append(list, n)
 		return len(list) < wire.NotesMax
 	})
 	return list, err
 }
 
-func listTenants(t tenant.Table, m *wire.ListTenants) (*wire.TenantList, error) {
+func listNFSClients(t tenant.Table, m *wire.ListTenants) (*wire.TenantList, error) {
 	all, err := t.List(m.From, wire.TenantsMax)
 	r := &wire.TenantList{List: make([]wire.TenantStatus, len(all))}
 	for i := 0; i < len(all) && err == nil; i++ {
 		if r.List[i].Tenant = *all[i]; m.Count {
-			r.List[i], err = tenantStatus(t, all[i])
+			r.List[i], err = nfsClientStatus(t, all[i])
 		}
 	}
 	return r, err
 }
 
-func tenantStatus(t tenant.Table, x *wire.Tenant) (wire.TenantStatus, error) {
+func nfsClientStatus(t tenant.Table, x *wire.Tenant) (wire.TenantStatus, error) {
 	s := wire.TenantStatus{Tenant: *x, HostName: clientOf(t.Tx, x.Host), Locked: lock.Files(t.Tx, x.ID)}
-	err := t.Notes(x.ID, 0, func(n wire.Note) bool {
+	err := t.Entries(x.ID, 0, func(n wire.Note) bool {
 		if n.Inode != 0 {
 			s.Opens++
 		}
@@ -151,11 +151,11 @@ func tenantStatus(t tenant.Table, x *wire.Tenant) (wire.TenantStatus, error) {
 	return s, err
 }
 
-// clearTenant removes some of what a tenant has. Notes go first: a host that takes it between two steps must not
+// clearNFSClient removes some of what an NFS client has. Entries go first: a host that takes it between two steps must not
 // find it whole while locks are gone.
-func clearTenant(tx Tx, env *Env, x *wire.Tenant, forget bool) (more bool, note string, err error) {
-	t := Tenants(tx)
-	list, err := someNotes(t, x.ID, 0)
+func clearNFSClient(tx Tx, env *Env, x *wire.Tenant, forget bool) (more bool, note string, err error) {
+	t := NFSClients(tx)
+	list, err := someEntries(t, x.ID, 0)
 	if err != nil {
 		return false, "", err
 	}
@@ -179,10 +179,10 @@ func clearTenant(tx Tx, env *Env, x *wire.Tenant, forget bool) (more bool, note 
 	return more, note, addEntries(tx, env)
 }
 
-// ExpireTenant ends the lease of a tenant that has had no host since a turn. A tenant with locks or
-// open files lapses. Of any other it removes a part, and reports whether more is left.
-func ExpireTenant(tx Tx, env *Env, turn wire.Turn) (more bool, note string, err error) {
-	t := Tenants(tx)
+// ExpireNFSClient ends the lease of an NFS client that has had no host since an ownership epoch. An NFS client with locks or
+// open files is marked as expired. Of any other it removes a part, and reports whether more is left.
+func ExpireNFSClient(tx Tx, env *Env, turn wire.Turn) (more bool, note string, err error) {
+	t := NFSClients(tx)
 	x, err := t.Get(turn.ID)
 	switch {
 	case errors.Is(err, ashlar.NotExist):
@@ -194,8 +194,8 @@ func ExpireTenant(tx Tx, env *Env, turn wire.Turn) (more bool, note string, err 
 	case err != nil || n > 0 && x.Keep:
 		return false, "", err
 	case n > 0:
-		note, err := lapseTenant(tx, env, turn, true)
+		note, err := setLeaseExpired(tx, env, turn, true)
 		return false, note, err
 	}
-	return clearTenant(tx, env, x, true)
+	return clearNFSClient(tx, env, x, true)
 }

@@ -17,20 +17,20 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// cuts are those that this leader drives: one goroutine each, joined by every
-// operation that waits for it.
-type cuts struct {
+// layerChanges are the truncations and freezes that this leader drives. Each has one goroutine,
+// and all operations that need it wait for that.
+type layerChanges struct {
 	mu     sync.Mutex
-	active map[ashlar.LayerID]*cutting
+	active map[ashlar.LayerID]*activeChange
 }
 
-type cutting struct {
+type activeChange struct {
 	ended   chan struct{}
 	failure leader.LastFailure // of a step that is being retried
 }
 
-// noteFailure records an error of a cut in progress.
-func (c *cuts) noteFailure(layer ashlar.LayerID, now clock.Time, err error) {
+// recordFailure records an error of a layer change in progress.
+func (c *layerChanges) recordFailure(layer ashlar.LayerID, now clock.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if k := c.active[layer]; k != nil && err != nil {
@@ -38,34 +38,34 @@ func (c *cuts) noteFailure(layer ashlar.LayerID, now clock.Time, err error) {
 	}
 }
 
-func (c *cuts) init() { c.active = map[ashlar.LayerID]*cutting{} }
+func (c *layerChanges) init() { c.active = map[ashlar.LayerID]*activeChange{} }
 
-// join returns the cut of a layer that is under way, made by start if there
-// is none.
-func (c *cuts) join(layer ashlar.LayerID, start func()) *cutting {
+// join returns the change of a layer that is in progress. If there is none,
+// it calls start.
+func (c *layerChanges) join(layer ashlar.LayerID, start func()) *activeChange {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.active[layer]
 	if k == nil {
-		k = &cutting{ended: make(chan struct{})}
+		k = &activeChange{ended: make(chan struct{})}
 		c.active[layer] = k
 		start()
 	}
 	return k
 }
 
-func (c *cuts) end(layer ashlar.LayerID) {
+func (c *layerChanges) end(layer ashlar.LayerID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	close(c.active[layer].ended)
 	delete(c.active, layer)
 }
 
-// cut makes a cut that an operation needs, or waits for the one that is being
+// changeLayer makes a layer change that an operation needs, or waits for the one that is being
 // made; the operation is then evaluated again.
-func (l *lead) cut(ctx context.Context, need *meta.NeedLayerChange, o *wire.Operation) error {
-	k := l.cuts.join(need.Layer, func() {
-		l.Go(func() { defer l.cuts.end(need.Layer); l.makeCut(need, o) })
+func (l *leaderCore) changeLayer(ctx context.Context, need *meta.NeedLayerChange, o *wire.Operation) error {
+	k := l.layerChanges.join(need.Layer, func() {
+		l.Go(func() { defer l.layerChanges.end(need.Layer); l.runLayerChange(need, o) })
 	})
 	select {
 	case <-k.ended:
@@ -77,16 +77,16 @@ func (l *lead) cut(ctx context.Context, need *meta.NeedLayerChange, o *wire.Oper
 	}
 }
 
-// makeCut logs a cut, has every group record and make it, and then sets size
+// runLayerChange logs a layer change, has every group record and make it, and then sets size
 // and generation, or the layer over the frozen one (I-10), as the result of the operation that began it: o, or,
-// if the cut is pending already, the one that is logged with it. That may be
+// if the layer change is pending already, the one that is logged with it. That may be
 // with a leader before: its client has not been answered and tries again here.
-func (l *lead) makeCut(need *meta.NeedLayerChange, o *wire.Operation) {
+func (l *leaderCore) runLayerChange(need *meta.NeedLayerChange, o *wire.Operation) {
 	if need.Pending {
 		// It may have ended, and another begun, since that was read; now only
 		// this goroutine can end it.
 		var err error
-		need, err = leader.Query(l, func(tx meta.Tx) (*meta.NeedLayerChange, error) { return pendingCut(tx, need.Layer) })
+		need, err = leader.Query(l, func(tx meta.Tx) (*meta.NeedLayerChange, error) { return pendingLayerChange(tx, need.Layer) })
 		if err != nil || need == nil {
 			l.info.LogFailure("cannot look up a pending truncation or snapshot of a file", err)
 			return
@@ -98,8 +98,8 @@ func (l *lead) makeCut(need *meta.NeedLayerChange, o *wire.Operation) {
 		need.Op = o
 		err := l.changeFor(l.ctx, o.Session, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			// Since the operation was evaluated somebody may have got a lease. What he has
-			// buffered could not be written during the cut, which would wait for him.
-			if l.leasing.BeforeCut(tx, o, need) != nil || l.superseded(o) || leasing.Outdated(tx, o) {
+			// buffered could not be written during the layer change, which would wait for him.
+			if l.leasing.BeforeLayerChange(tx, o, need) != nil || l.superseded(o) || leasing.Outdated(tx, o) {
 				return "", ashlar.E("begin truncation or snapshot", ashlar.Busy, "", nil)
 			}
 			return fmt.Sprintf("cut of layer %d begins", need.Layer), meta.BeginLayerChange(tx, need)
@@ -113,11 +113,11 @@ func (l *lead) makeCut(need *meta.NeedLayerChange, o *wire.Operation) {
 	}
 	var wg sync.WaitGroup
 	for i := range need.Cuts {
-		wg.Go(func() { l.sendCut(&need.Cuts[i]) })
+		wg.Go(func() { l.sendLayerChange(&need.Cuts[i]) })
 	}
 	wg.Wait()
 	for l.ctx.Err() == nil {
-		err := l.finishCut(need)
+		err := l.finishLayerChange(need)
 		if err == nil {
 			return
 		}
@@ -129,7 +129,7 @@ func (l *lead) makeCut(need *meta.NeedLayerChange, o *wire.Operation) {
 			defer end()
 			continue
 		}
-		l.cuts.noteFailure(need.Layer, l.m.clk.Now(), err)
+		l.layerChanges.recordFailure(need.Layer, l.m.clk.Now(), err)
 		l.info.LogFailure("cannot finish a truncation or snapshot of a file", err)
 		if l.Wait(l.ctx, nil, leader.RetryPause) != nil {
 			return
@@ -137,12 +137,12 @@ func (l *lead) makeCut(need *meta.NeedLayerChange, o *wire.Operation) {
 	}
 }
 
-// finishCut ends a cut that every group has made. The operation that needed it
+// finishLayerChange ends a layer change that every group has made. The operation that needed it
 // is evaluated in the same batch: between the two others would see the file
 // cut and could make it longer, and it would be cut a second time (I-3).
-func (l *lead) finishCut(need *meta.NeedLayerChange) error {
+func (l *leaderCore) finishLayerChange(need *meta.NeedLayerChange) error {
 	r := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
-		now, err := pendingCut(tx, need.Layer)
+		now, err := pendingLayerChange(tx, need.Layer)
 		if err != nil || now == nil || now.Gen != need.Gen {
 			return nil, "", err
 		}
@@ -152,7 +152,7 @@ func (l *lead) finishCut(need *meta.NeedLayerChange) error {
 			return layer == need.Layer && gen == need.Gen
 		}
 		if o := need.Op; o != nil && (leasing.LocksObject(o) || !l.replacesLate(tx, need)) {
-			_, said, err := l.preconditions.EvaluateAfterCut(tx, &done, o)
+			_, said, err := l.preconditions.EvaluateAfterLayerChange(tx, &done, o)
 			switch k := ashlar.KindOf(err); {
 			case leasing.AsRecall(err) != nil:
 				return nil, "", err
@@ -174,16 +174,16 @@ func (l *lead) finishCut(need *meta.NeedLayerChange) error {
 	return err
 }
 
-// replacesLate reports whether a cut is for a superseded or outdated operation that replaces another file
+// replacesLate reports whether a layer change is for a superseded or outdated operation that replaces another file
 // or an object. It stops only the writes to its own file, so the target may have newer data (I-7).
-func (l *lead) replacesLate(tx meta.Tx, need *meta.NeedLayerChange) bool {
+func (l *leaderCore) replacesLate(tx meta.Tx, need *meta.NeedLayerChange) bool {
 	_, _, discards := wire.Discards(need.Op.Body)
 	return (need.Freeze && discards || wire.UsesPosition(need.Op.Body)) && (l.superseded(need.Op) || leasing.Outdated(tx, need.Op))
 }
 
-// pendingCut returns the cut of a layer that is logged and not done, nil if
+// pendingLayerChange returns the change of a layer that is logged and not done, nil if
 // there is none.
-func pendingCut(tx meta.Tx, layer ashlar.LayerID) (*meta.NeedLayerChange, error) {
+func pendingLayerChange(tx meta.Tx, layer ashlar.LayerID) (*meta.NeedLayerChange, error) {
 	if !namespace.LayerChangeIsPending(tx, layer) {
 		return nil, nil
 	}
@@ -196,10 +196,10 @@ func pendingCut(tx meta.Tx, layer ashlar.LayerID) (*meta.NeedLayerChange, error)
 	return nil, err
 }
 
-// sendCut asks a group's primary for a cut until it has been made or this
-// master no longer leads. A group that waits for its last copy makes the cut
+// sendLayerChange asks a group's primary for a layer change until it has been made or this
+// master no longer leads. A group that waits for its last replica makes the layer change
 // wait too.
-func (l *lead) sendCut(c *wire.Cut) {
+func (l *leaderCore) sendLayerChange(c *wire.Cut) {
 	for l.ctx.Err() == nil {
 		moved := l.PlacementChanged()
 		g, addr, gone := leader.Primary(l, c.Group)
@@ -209,14 +209,14 @@ func (l *lead) sendCut(c *wire.Cut) {
 		if addr != "" {
 			m := *c
 			m.Epoch, m.Term = g.Epoch, l.term
-			err := leader.CallNode(l.ctx, l.features.archive.ForCuts(), addr, &m, &wire.Empty{})
+			err := leader.CallNode(l.ctx, l.features.archive.ForLayerChanges(), addr, &m, &wire.Empty{})
 			if err == nil {
 				return
 			}
 			if ashlar.KindOf(err) == ashlar.Busy {
 				continue // the group has made a step, and more chunks are left
 			}
-			l.cuts.noteFailure(c.Layer, l.m.clk.Now(), leader.GroupFailure(c.Group, err))
+			l.layerChanges.recordFailure(c.Layer, l.m.clk.Now(), leader.GroupFailure(c.Group, err))
 			if !errors.Is(err, ashlar.WrongEpoch) {
 				l.m.log.Debug("cannot send a truncation or snapshot to a placement group", "pg", uint32(c.Group), "err", err)
 			}
@@ -227,9 +227,9 @@ func (l *lead) sendCut(c *wire.Cut) {
 	}
 }
 
-// continueCuts resumes the logged cuts that no request waits for, such as those
+// resumeLayerChanges resumes the logged layer changes that no request waits for, such as those
 // of an earlier leader.
-func (l *lead) continueCuts(context.Context) error {
+func (l *leaderCore) resumeLayerChanges(context.Context) error {
 	pending, err := leader.Query(l, func(tx meta.Tx) ([]*meta.NeedLayerChange, error) {
 		return namespace.LayerChanges(tx, key.VolumePartition)
 	})
@@ -237,8 +237,8 @@ func (l *lead) continueCuts(context.Context) error {
 		return err
 	}
 	for _, need := range pending {
-		k := l.cuts.join(need.Layer, func() {
-			l.Go(func() { defer l.cuts.end(need.Layer); l.makeCut(need, nil) })
+		k := l.layerChanges.join(need.Layer, func() {
+			l.Go(func() { defer l.layerChanges.end(need.Layer); l.runLayerChange(need, nil) })
 		})
 		err = cmp.Or(err, k.failure.Recent(l.m.clk.Now()))
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// note is one as it is stored.
-type note struct{ wire.Note }
+// entry is the stored form of an entry in the record of an NFS client.
+type entry struct{ wire.Note }
 
-func (n *note) Fields(c *wire.Codec) {
+func (n *entry) Fields(c *wire.Codec) {
 	key.Version(c, 1)
 	n.Note.Fields(c)
 }
@@ -32,7 +32,7 @@ func (t tally) meets(s wire.Share) bool {
 	return s&wire.ShareRead != 0 && t.read > 0 || s&wire.ShareWrite != 0 && t.write > 0
 }
 
-// shares is how tenants have a file open (T-2).
+// shares is how NFS clients have a file open (T-2).
 type shares struct {
 	opens        int64
 	access, deny tally
@@ -54,18 +54,18 @@ func (t Table) Denies(ino ashlar.Inode, access wire.Share) (bool, error) {
 	return s.deny.meets(access), err
 }
 
-// Notes calls f with a tenant's notes from a key on, until it returns false. f must not use the state.
-func (t Table) Notes(id ashlar.SessionID, from uint64, f func(wire.Note) bool) (err error) {
-	_, hi := key.Range64(key.KindNote, id)
-	t.Tx.Scan(key.Note(id, from), hi, func(_, v []byte) bool {
-		var n note
+// Entries calls f with an NFS client's entries from a key on, until it returns false. f must not use the state.
+func (t Table) Entries(id ashlar.SessionID, from uint64, f func(wire.Note) bool) (err error) {
+	_, hi := key.Range64(key.KindNFSEntry, id)
+	t.Tx.Scan(key.NFSEntry(id, from), hi, func(_, v []byte) bool {
+		var n entry
 		err = key.Decode(v, &n)
 		return err == nil && f(n.Note)
 	})
 	return err
 }
 
-// Put puts and deletes notes, all or none (T-3).
+// Put puts and deletes entries, all or none (T-3).
 func (t Table) Put(id ashlar.SessionID, list []wire.Note) error {
 	files := counting{tx: t.Tx}
 	var returned []*wire.Note // delegations
@@ -91,9 +91,9 @@ func (t Table) Put(id ashlar.SessionID, list []wire.Note) error {
 	}
 	for _, n := range list {
 		if len(n.Value) == 0 {
-			t.Tx.Delete(key.Note(id, n.Key))
+			t.Tx.Delete(key.NFSEntry(id, n.Key))
 		} else {
-			key.Store(t.Tx, key.Note(id, n.Key), &note{n})
+			key.Store(t.Tx, key.NFSEntry(id, n.Key), &entry{n})
 		}
 	}
 	for _, f := range files.list {
@@ -112,19 +112,19 @@ func (t Table) Put(id ashlar.SessionID, list []wire.Note) error {
 	return nil
 }
 
-// before returns the note that a key has once some others are put.
+// before returns the entry that a key has once some others are put.
 func (t Table) before(id ashlar.SessionID, put []wire.Note, k uint64) (*wire.Note, error) {
 	for i := len(put) - 1; i >= 0; i-- {
 		if put[i].Key == k {
 			return &put[i], nil
 		}
 	}
-	var n note
-	_, err := key.Load(t.Tx, key.Note(id, k), &n)
+	var n entry
+	_, err := key.Load(t.Tx, key.NFSEntry(id, k), &n)
 	return &n.Note, err
 }
 
-// counting is the files that a change of notes is about, as they will be.
+// counting is the files that a change of entries is about, as they will be.
 type counting struct {
 	tx   key.Tx
 	list []*counted
@@ -149,7 +149,7 @@ func (c *counting) file(ino ashlar.Inode) (*counted, error) {
 	return f, err
 }
 
-// count counts a note in, or out.
+// count counts an entry in, or out.
 func (c *counting) count(n *wire.Note, by int64) error {
 	if n.Inode == 0 || len(n.Value) == 0 {
 		return nil

@@ -11,33 +11,33 @@ import (
 const keepFraction = 4
 
 // logGrowthMax is how many times its threshold the log may grow while a
-// member still needs what would be cut. See retain.go for the receiver of a checkpoint.
+// member still needs what would be compacted. See retain.go for the receiver of a checkpoint.
 const logGrowthMax = 4
 
-// runCut is the cut goroutine: when the log has grown it makes the store
-// durable, and only below that is the log cut.
-func (n *Node) runCut() {
+// runCompaction is the compaction goroutine: when the log has grown it makes the store
+// durable, and only below that is the log compacted.
+func (n *Node) runCompaction() {
 	for {
 		select {
 		case <-n.ctx.Done():
 			return
-		case <-n.cutc:
+		case <-n.compactc:
 		}
-		if err := n.cut(); err != nil {
+		if err := n.compact(); err != nil {
 			n.fail(err)
 			return
 		}
 	}
 }
 
-func (n *Node) requestCut() {
+func (n *Node) requestCompaction() {
 	select {
-	case n.cutc <- struct{}{}:
+	case n.compactc <- struct{}{}:
 	default:
 	}
 }
 
-func (n *Node) cut() error {
+func (n *Node) compact() error {
 	flushed, err := n.cfg.Machine.Flush()
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (n *Node) cut() error {
 	if err != nil {
 		return nil // a checkpoint took the log's place meanwhile
 	}
-	n.appendq.put(appendJob{cut: &wal.Mark{Index: at, Term: term, Data: n.membershipAt(at).encode()}})
+	n.appendq.put(appendJob{compact: &wal.Mark{Index: at, Term: term, Data: n.membershipAt(at).encode()}})
 	n.forgetConfs(at)
 	return nil
 }

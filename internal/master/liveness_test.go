@@ -49,7 +49,7 @@ func (w *testWatchdog) send(notice wire.DeathNotice) {
 	}
 }
 
-// witnessed is a chunkserver that keeps witness connections as a process does.
+// witnessed is a chunkserver that keeps liveness connections as a process does.
 type witnessed struct {
 	*fakeServer
 	net    sockets
@@ -87,7 +87,7 @@ func (s *witnessed) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return c, err
 }
 
-// reset breaks every witness connection with a RST, and lets no other be made.
+// reset breaks every liveness connection with a RST, and lets no other be made.
 func (s *witnessed) reset(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,7 +99,7 @@ func (s *witnessed) reset(t *testing.T) {
 	}
 }
 
-// end closes the witness connections, as the end of the process does.
+// end closes the liveness connections, as the end of the process does.
 func (s *witnessed) end() {
 	s.w.Close()
 	s.client.Close()
@@ -112,8 +112,8 @@ func (s *witnessed) die() {
 	s.dog.send(s.dog.notice)
 }
 
-// standing counts a process's witness connections.
-func (w *witnesses) standing(id ashlar.Incarnation) int {
+// standing counts a process's liveness connections.
+func (w *livenessTable) standing(id ashlar.Incarnation) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if p := w.by[id]; p != nil {
@@ -203,7 +203,7 @@ func TestADeathIsProvenAfterTheConnectionWasReset(t *testing.T) {
 		c.leader()
 		s := c.witnessed("aa", 101, 1)
 		s.reset(t)
-		eventually(t, "the connection has ended", func() bool { return c.nodes["m1"].master.witnesses.standing(101) == 0 })
+		eventually(t, "the connection has ended", func() bool { return c.nodes["m1"].master.liveness.standing(101) == 0 })
 		s.die()
 		eventually(t, "the node is down", func() bool { return !c.up(s.reg.Node) })
 	})
@@ -211,12 +211,12 @@ func TestADeathIsProvenAfterTheConnectionWasReset(t *testing.T) {
 
 func TestProofOfDeathCanBeSwitchedOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, func(cfg *Config) { cfg.Dead, cfg.NoWitness = time.Hour, true })
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Dead, cfg.NoProofOfDeath = time.Hour, true })
 		c.startAll()
 		c.leader()
 		c.witnessed("aa", 101, 1).die()
 		synctest.Wait()
-		if c.nodes["m1"].master.witnesses.isDead(101) {
+		if c.nodes["m1"].master.liveness.isDead(101) {
 			t.Fatal("the notice was accepted")
 		}
 	})
@@ -232,7 +232,7 @@ func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
 		dog := c.processOf(n, 900)
 		eventually(c.t, "the others have its witness", func() bool {
 			for name, o := range c.nodes {
-				if name != lead && o.master.witnesses.standing(900) == 0 {
+				if name != lead && o.master.liveness.standing(900) == 0 {
 					return false
 				}
 			}
@@ -256,7 +256,7 @@ func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
 	})
 }
 
-// processOf keeps witness connections for the process that a master is.
+// processOf keeps liveness connections for the process that a master is.
 func (c *cluster) processOf(n *testMaster, inc ashlar.Incarnation) *testWatchdog {
 	dog := c.watchdog(inc)
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: n.name, Incarnation: inc, Secret: testSecret}

@@ -31,10 +31,10 @@ const (
 	peerLogsFor = 4
 )
 
-// survey is the start-up check of docs/internals/protocol/recovery.md. A member cannot
+// startupCheck is the start-up check of docs/internals/protocol/recovery.md. A member cannot
 // tell whether its directory is an old copy, so it asks other nodes what they
 // have seen and limits its votes accordingly.
-type survey struct {
+type startupCheck struct {
 	m     *Master
 	node  *consensus.Node
 	began clock.Time
@@ -46,12 +46,12 @@ type survey struct {
 	wasBehind   bool                           // in the last round, a disk was ahead of every log
 }
 
-func newSurvey(m *Master, node *consensus.Node) *survey {
-	return &survey{m: m, node: node, began: m.clk.Now(), firstLogs: map[string]consensus.Position{}, disks: map[string]*wire.DiskPositions{}}
+func newStartupCheck(m *Master, node *consensus.Node) *startupCheck {
+	return &startupCheck{m: m, node: node, began: m.clk.Now(), firstLogs: map[string]consensus.Position{}, disks: map[string]*wire.DiskPositions{}}
 }
 
-// runSurvey runs the start-up check until the member is current.
-func (m *Master) runSurvey(node *consensus.Node) {
+// runStartupCheck runs the start-up check until the member is current.
+func (m *Master) runStartupCheck(node *consensus.Node) {
 	ctx, cancel := context.WithCancel(m.ctx)
 	defer cancel()
 	m.wg.Go(func() {
@@ -64,7 +64,7 @@ func (m *Master) runSurvey(node *consensus.Node) {
 		cancel()
 	})
 	defer m.setWaiting(nil)
-	s := newSurvey(m, node)
+	s := newStartupCheck(m, node)
 	for pause := joinPause; ; {
 		if limit, err := s.round(ctx); limit != nil {
 			node.SetLimit(*limit)
@@ -80,11 +80,11 @@ func (m *Master) runSurvey(node *consensus.Node) {
 	}
 }
 
-func (s *survey) elapsed() time.Duration { return s.m.clk.Now().Sub(s.began) }
+func (s *startupCheck) elapsed() time.Duration { return s.m.clk.Now().Sub(s.began) }
 
 // round asks once and returns the limit that follows from the responses, or nil
 // if it cannot tell yet.
-func (s *survey) round(ctx context.Context) (*consensus.Limit, error) {
+func (s *startupCheck) round(ctx context.Context) (*consensus.Limit, error) {
 	m, first := s.m, s.term == 0
 	own, err := s.node.Status(ctx)
 	if err != nil {
@@ -176,7 +176,7 @@ type voterReport struct {
 }
 
 // askVoters asks the other voters for their terms and logs.
-func (s *survey) askVoters(ctx context.Context, members []consensus.MemberStatus) (out voterReport) {
+func (s *startupCheck) askVoters(ctx context.Context, members []consensus.MemberStatus) (out voterReport) {
 	m := s.m
 	var voters []Peer
 	for _, mem := range members {
@@ -209,7 +209,7 @@ func (s *survey) askVoters(ctx context.Context, members []consensus.MemberStatus
 
 // askChunkservers asks the chunkservers that have not responded yet. It returns
 // the names of those that still have not, and whether enough others have.
-func (s *survey) askChunkservers(ctx context.Context, view *placement.View) (absent []string, enough bool) {
+func (s *startupCheck) askChunkservers(ctx context.Context, view *placement.View) (absent []string, enough bool) {
 	m := s.m
 	addrs := append(m.cfg.knownAddrs(false), m.cfg.Addr) // the addresses in the state may be outdated
 	for _, n := range view.Nodes {
@@ -237,7 +237,7 @@ func (s *survey) askChunkservers(ctx context.Context, view *placement.View) (abs
 
 // newestPosition returns the registered disk with the newest position, or one
 // whose position contradicts this member's history.
-func (s *survey) newestPosition() (newest *behindError, contradicted bool, err error) {
+func (s *startupCheck) newestPosition() (newest *behindError, contradicted bool, err error) {
 	err = s.m.Read(func(tx meta.Tx) error {
 		var at consensus.Position
 		for _, addr := range slices.Sorted(maps.Keys(s.disks)) {

@@ -14,7 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// hosted is a tenant as its host has it.
+// hosted is an NFS client as its host has it.
 type hosted struct {
 	c    *cluster
 	conn *masterconn.Conn
@@ -49,7 +49,7 @@ func (c *cluster) busy(conn *masterconn.Conn, name string) {
 	}
 }
 
-// free waits until a tenant has no other host.
+// free waits until an NFS client has no other host.
 func (c *cluster) free(conn *masterconn.Conn, id ashlar.SessionID) <-chan error {
 	ctx, done := c.ctx(), make(chan error, 1)
 	go func() {

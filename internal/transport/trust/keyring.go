@@ -6,7 +6,7 @@
 // No date of a certificate is looked at, since a clock may be wrong by any amount: a
 // certificate is good until it is revoked. docs/internals/protocol/trust.md has the rest.
 //
-// Ring.mu is taken last.
+// KeyRing.mu is taken last.
 package trust
 
 import (
@@ -24,8 +24,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Ring is what a process can show, and what it knows of whom to believe.
-type Ring struct {
+// KeyRing holds the credentials of a process, and the identities that it trusts.
+type KeyRing struct {
 	now    atomic.Pointer[contents] // replaced under mu
 	source source
 	grants grantCache
@@ -37,7 +37,7 @@ type Ring struct {
 	watchers []*func()
 }
 
-// contents is the state of a ring. It is replaced, never changed.
+// contents is the state of a key ring. It is replaced, never changed.
 type contents struct {
 	secret []byte
 	shared *realm // of the current secret, or of a token; may be nil
@@ -47,9 +47,9 @@ type contents struct {
 	informed    bool // trust is from the masters, and not from a file that may be outdated
 }
 
-// NewRing returns the ring of who has the cluster's secret, a credential, or both.
-func NewRing(secret []byte, c *Credential) *Ring {
-	r, now := &Ring{tokens: map[string]*realm{}}, &contents{trust: &wire.Trust{}}
+// NewKeyRing returns the key ring of who has the cluster's secret, a credential, or both.
+func NewKeyRing(secret []byte, c *Credential) *KeyRing {
+	r, now := &KeyRing{tokens: map[string]*realm{}}, &contents{trust: &wire.Trust{}}
 	if now.setSecret(secret); c != nil {
 		now.credentials = []*Credential{c}
 	}
@@ -58,7 +58,7 @@ func NewRing(secret []byte, c *Credential) *Ring {
 }
 
 // update changes a copy of the contents, and notifies the watchers if it differs.
-func (r *Ring) update(change func(*contents)) {
+func (r *KeyRing) update(change func(*contents)) {
 	r.mu.Lock()
 	old := r.now.Load()
 	c := *old
@@ -92,35 +92,35 @@ func (c *contents) credentialOf(authority []byte) *Credential {
 	return nil
 }
 
-// Credential returns the ring's preferred credential, nil if it has none.
-func (r *Ring) Credential() *Credential {
+// Credential returns the key ring's preferred credential, nil if it has none.
+func (r *KeyRing) Credential() *Credential {
 	if all := r.now.Load().credentials; len(all) > 0 {
 		return all[0]
 	}
 	return nil
 }
 
-// CredentialOf returns the ring's credential from a CA, or nil.
-func (r *Ring) CredentialOf(authority []byte) *Credential {
+// CredentialOf returns the key ring's credential from a CA, or nil.
+func (r *KeyRing) CredentialOf(authority []byte) *Credential {
 	return r.now.Load().credentialOf(authority)
 }
 
-// SetCredential replaces all credentials of the ring.
-func (r *Ring) SetCredential(c *Credential) {
+// SetCredential replaces all credentials of the key ring.
+func (r *KeyRing) SetCredential(c *Credential) {
 	r.update(func(now *contents) { now.credentials = []*Credential{c} })
 }
 
 // AddCredential replaces the credential from the same CA. It keeps that from the other accepted CA.
-func (r *Ring) AddCredential(c *Credential) {
+func (r *KeyRing) AddCredential(c *Credential) {
 	r.update(func(now *contents) {
 		replaced := func(o *Credential) bool { return o.Of(c.Authority()) || !now.trust.Accepts(o.Authority()) }
 		now.credentials = append(slices.DeleteFunc(slices.Clone(now.credentials), replaced), c)
 	})
 }
 
-// Certificate returns the ring's certificate for other protocols, nil if it has none. The chain leads to
+// Certificate returns the key ring's certificate for other protocols, nil if it has none. The chain leads to
 // the earlier CAs too.
-func (r *Ring) Certificate() *tls.Certificate {
+func (r *KeyRing) Certificate() *tls.Certificate {
 	c, t := r.Credential(), r.Trust()
 	if c == nil {
 		return nil
@@ -133,16 +133,16 @@ func (r *Ring) Certificate() *tls.Certificate {
 }
 
 // Secret returns the cluster's secrets in the form of [vault.Secrets.Text], or nil.
-func (r *Ring) Secret() []byte { return r.now.Load().secret }
+func (r *KeyRing) Secret() []byte { return r.now.Load().secret }
 
 // Trust returns what was last heard from the masters. It must not be changed.
-func (r *Ring) Trust() *wire.Trust { return r.now.Load().trust }
+func (r *KeyRing) Trust() *wire.Trust { return r.now.Load().trust }
 
 // SetTrust takes in what the masters say, unless something later was heard.
-func (r *Ring) SetTrust(t *wire.Trust) { r.Update(t, nil) }
+func (r *KeyRing) SetTrust(t *wire.Trust) { r.Update(t, nil) }
 
-// Update is SetTrust with the secrets that belong to t, which may be nil. The ring never forgets a secret.
-func (r *Ring) Update(t *wire.Trust, secret []byte) {
+// Update is SetTrust with the secrets that belong to t, which may be nil. The key ring never forgets a secret.
+func (r *KeyRing) Update(t *wire.Trust, secret []byte) {
 	r.update(func(c *contents) {
 		// A restore that discards the keys starts again with another CA, and perhaps with a lower version.
 		reset := t.Version != 0 && !t.Accepts(c.trust.Authority) && !c.trust.Accepts(t.Authority) && len(c.trust.Bridges) == 0
@@ -161,24 +161,24 @@ func (r *Ring) Update(t *wire.Trust, secret []byte) {
 }
 
 // AllowsClearData reports whether the masters have told this process that data encryption is off.
-func (r *Ring) AllowsClearData() bool {
+func (r *KeyRing) AllowsClearData() bool {
 	c := r.now.Load()
 	return c.informed && !c.trust.EncryptData
 }
 
 // AddSecret adds a secret that is not in use yet.
-func (r *Ring) AddSecret(secret []byte) {
+func (r *KeyRing) AddSecret(secret []byte) {
 	r.update(func(c *contents) { c.setSecret(vault.Parse(c.secret).With(secret).Text()) })
 }
 
 // Stored returns everything that a node must keep across a restart.
-func (r *Ring) Stored() *Stored {
+func (r *KeyRing) Stored() *Stored {
 	c := r.now.Load()
 	return &Stored{Credentials: c.credentials, Trust: c.trust, Secret: c.secret}
 }
 
-// Restore replaces the ring's contents with those of a file. The ring keeps its secret if s has none.
-func (r *Ring) Restore(s *Stored) {
+// Restore replaces the key ring's contents with those of a file. The key ring keeps its secret if s has none.
+func (r *KeyRing) Restore(s *Stored) {
 	r.update(func(c *contents) {
 		c.credentials, c.trust, c.informed = s.Credentials, s.Trust, false
 		c.setSecret(s.Secret)
@@ -187,7 +187,7 @@ func (r *Ring) Restore(s *Stored) {
 
 // OnChange has f called after every change of Trust or Credential, until stop is. f must
 // not wait.
-func (r *Ring) OnChange(f func()) (stop func()) {
+func (r *KeyRing) OnChange(f func()) (stop func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.watchers = append(r.watchers, &f)
@@ -198,7 +198,7 @@ func (r *Ring) OnChange(f func()) (stop func()) {
 	}
 }
 
-func (r *Ring) changed() {
+func (r *KeyRing) changed() {
 	r.mu.Lock()
 	watchers := slices.Clone(r.watchers)
 	r.mu.Unlock()
@@ -209,7 +209,7 @@ func (r *Ring) changed() {
 
 // Holder returns whose certificate is the first of a chain, if the cluster's authority
 // has signed it.
-func (r *Ring) Holder(chain [][]byte) (h wire.Holder, err error) {
+func (r *KeyRing) Holder(chain [][]byte) (h wire.Holder, err error) {
 	if len(chain) == 0 {
 		return wire.Holder{}, refused("the peer presented no certificate")
 	}
@@ -224,9 +224,9 @@ func (r *Ring) Holder(chain [][]byte) (h wire.Holder, err error) {
 
 // Admits tells whether a holder may be at the other end of a connection with addr,
 // host:port, and otherwise why not, as an ashlar.Auth.
-func (r *Ring) Admits(h *wire.Holder, addr string) error { return Admits(r.Trust(), h, addr) }
+func (r *KeyRing) Admits(h *wire.Holder, addr string) error { return Admits(r.Trust(), h, addr) }
 
-// Admits is Ring.Admits of a ring that knows t.
+// Admits is KeyRing.Admits of a key ring that knows t.
 func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 	_, revoked := slices.BinarySearch(t.Revoked, h.ID)
 	if h.Provisional != 0 && !revoked {

@@ -1,0 +1,21 @@
+package nfs
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func TestTheMachineWithTheMostExpiredStateLosesItFirst(t *testing.T) {
+	tenant := func(since int64, machine string, size int) expiredClient {
+		return expiredClient{wire.Lapse{Since: since}, machine, size}
+	}
+	all := []expiredClient{tenant(4, "many", 3), tenant(1, "few", 2), tenant(3, "many", 3), tenant(2, "many", 3)}
+	if got := surplus(all, 11); len(got) > 0 {
+		t.Errorf("within the limit, %v must go", got)
+	}
+	if got := surplus(all, 5); !slices.Equal(got, []expiredClient{all[3], all[2]}) {
+		t.Errorf("%v must go", got)
+	}
+}

@@ -1,0 +1,64 @@
+package meta
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// AsExpiredHolder returns the ExpiredHolder in an error's chain, nil if there is none.
+func AsExpiredHolder(err error) *lock.ExpiredHolder {
+	h, _ := errors.AsType[*lock.ExpiredHolder](err)
+	return h
+}
+
+// OpensOf returns the opens that an operation makes or tests. The caller removes their expired
+// rivals (tenant.Table.ExpiredRivals) before it evaluates the operation.
+func OpensOf(body wire.Message) (opens []wire.Note) {
+	switch m := body.(type) {
+	case *wire.TestShare:
+		return []wire.Note{{Inode: m.Inode, Access: m.Access}}
+	case *wire.PutNotes:
+		for _, n := range m.List {
+			if n.Inode != 0 && len(n.Value) > 0 {
+				opens = append(opens, n)
+			}
+		}
+	}
+	return opens
+}
+
+// setLeaseExpired evaluates wire.LapseTenant.
+func setLeaseExpired(tx Tx, env *Env, turn wire.Turn, expired bool) (note string, err error) {
+	if !expired {
+		NFSClients(tx).DeleteExpiry(turn.ID)
+		return fmt.Sprintf("tenant %d is back", uint64(turn.ID)), nil
+	}
+	return fmt.Sprintf("tenant %d lapsed", uint64(turn.ID)), NFSClients(tx).ExpireLease(turn, env.Timestamp())
+}
+
+// RemoveExpiredClient removes a part of an NFS client if it is still expired in an ownership epoch, and reports whether more
+// is left. It returns the NFS client once it has removed the last part.
+func RemoveExpiredClient(tx Tx, env *Env, turn wire.Turn) (removed *wire.Tenant, more bool, note string, err error) {
+	t := NFSClients(tx)
+	if l, expired, err := t.Expiry(turn.ID); !expired || l.Turn != turn {
+		return nil, false, "", err
+	}
+	x, err := t.Get(turn.ID)
+	if err != nil {
+		return nil, false, "", err
+	}
+	t.Leave(x) // from the first part on, its host cannot revive it
+	if more, note, err = clearNFSClient(tx, env, x, true); more || err != nil {
+		return nil, more, note, err
+	}
+	return x, false, note, nil
+}
+
+// StateOf returns how many open and locked files an NFS client has.
+func StateOf(tx Tx, x *wire.Tenant) (int, error) {
+	s, err := nfsClientStatus(NFSClients(tx), x)
+	return int(s.Opens + s.Locked), err
+}
