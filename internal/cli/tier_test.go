@@ -87,7 +87,7 @@ func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 		"--code 8+2":       {Code: wire.Code{Data: 8, Parity: 2}, Labels: hdd, AfterMs: 3600e3, Compress: true},
 		"--after 2d":       {Code: code, Labels: hdd, AfterMs: 48 * 3600e3, Compress: true},
 		"--compress=false": {Code: code, Labels: hdd, AfterMs: 3600e3},
-		"--labels=":        {Code: code, Labels: []string{}, AfterMs: 3600e3, Compress: true},
+		"--labels=":        {Code: code, AfterMs: 3600e3, Compress: true},
 	} {
 		l := &tierLeader{tiers: []report.TierStatus{hddTier}}
 		l.expect(t, "set default "+flags, exit.OK)
