@@ -22,50 +22,47 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// recordSize is the size of each write to the log file and to the image.
-const recordSize = 4096
+const (
+	recordSize = 4096     // the size of each write to a disk
+	diskSize   = 64 << 20 // the size of the image, and of each open file
+)
 
 // record returns the data of a write. It is never zero, so it differs from a hole.
 func record(n int) []byte { return bytes.Repeat([]byte{byte(n%255 + 1)}, recordSize) }
 
 // clients are a mount and an attached image that are in use.
+//
+// Only other processes use the mount while the cluster is paused. If this process had a file open there,
+// it could not start the nodes, because each child flushes the inherited files when it executes a program.
 type clients struct {
 	*harness.Fixture
 	mount *harness.Mount
 
-	log      *os.File // is locked, and gets one record at a time
-	unsynced *os.File // has a write that was not synced
-	deleted  *os.File // has no name
+	locked   *guest // has a lock on its file, and writes to it
+	unsynced *guest // has made a write that it has not synced
+	deleted  *guest // has a file without a name
 	image    *guest
 
-	logWriter, fileCreator, imageWriter *writer
+	fileWriter, fileCreator, imageWriter *writer
 }
 
 // startClients starts the clients with the binary of f, and waits until they write.
 func startClients(f *harness.Fixture) *clients {
 	c := &clients{Fixture: f, mount: f.MountVolume("main"), image: attachImage(f)}
-	create := func(name string) *os.File {
-		file, err := os.Create(filepath.Join(c.mount.Dir, name))
-		f.Check(err)
-		f.T.Cleanup(func() { file.Close() })
-		_, err = file.Write(record(0))
-		f.Check(err)
-		return file
+	open := func(name string) *guest {
+		path := filepath.Join(c.mount.Dir, name)
+		f.Check(errors.Join(os.WriteFile(path, nil, 0o644), os.Truncate(path, diskSize)))
+		g := startGuest(f, "driver=raw,file.driver=file,file.locking=on,file.filename="+path)
+		f.Check(g.access("write", 0))
+		return g
 	}
-	c.log, c.unsynced, c.deleted = create("log"), create("unsynced"), create("deleted")
-	f.Check(os.Remove(c.deleted.Name()))
-	f.Check(unix.FcntlFlock(c.log.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
+	c.locked, c.unsynced, c.deleted = open("locked"), open("unsynced"), open("deleted")
+	f.Check(os.Remove(filepath.Join(c.mount.Dir, "deleted")))
 
-	c.logWriter = startWriter(f, func(n int) error {
-		_, err := c.log.WriteAt(record(n), int64(n)*recordSize)
-		return errors.Join(err, c.log.Sync())
-	})
+	c.fileWriter = startWriter(f, func(n int) error { return c.locked.access("write -f", n) })
+	c.imageWriter = startWriter(f, func(n int) error { return c.image.access("write -f", n) })
 	c.fileCreator = startWriter(f, func(n int) error {
-		name := filepath.Join(c.mount.Dir, fmt.Sprint("file-", n))
-		return errors.Join(os.WriteFile(name+".new", record(n), 0o644), os.Rename(name+".new", name))
-	})
-	c.imageWriter = startWriter(f, func(n int) error {
-		return c.image.do(fmt.Sprintf("write -f -P %d %d %d", record(n)[0], n*recordSize, recordSize))
+		return harness.Exec(f.Ctx, "sh", "-c", `cd "$0" && printf "$1" >new && mv new "file-$1"`, c.mount.Dir, fmt.Sprint(n))
 	})
 	c.awaitProgress()
 	return c
@@ -74,7 +71,7 @@ func startClients(f *harness.Fixture) *clients {
 // awaitProgress waits until each writer has begun and completed a write.
 func (c *clients) awaitProgress() {
 	c.T.Helper()
-	for name, w := range map[string]*writer{"log": c.logWriter, "new files": c.fileCreator, "image": c.imageWriter} {
+	for name, w := range map[string]*writer{"locked file": c.fileWriter, "new files": c.fileCreator, "image": c.imageWriter} {
 		want := w.completed.Load() + 2
 		c.Eventually("writes to the "+name+" continue", func() bool { return w.stopped() || w.completed.Load() >= want })
 		if w.stopped() {
@@ -85,66 +82,57 @@ func (c *clients) awaitProgress() {
 
 // stopAndVerify stops the writers, and reads their data through these clients and through new ones.
 func (c *clients) stopAndVerify(present *harness.Fixture) {
-	logged, created, imaged := c.logWriter.stop(c.Fixture), c.fileCreator.stop(c.Fixture), c.imageWriter.stop(c.Fixture)
-	c.T.Logf("the clients wrote %d records, %d files and %d blocks", logged, created, imaged)
-
-	data, err := io.ReadAll(io.NewSectionReader(c.deleted, 0, 2*recordSize))
-	c.Check(err)
-	c.verify("the deleted file", data, 1)
-	c.Check(errors.Join(c.deleted.Close(), c.unsynced.Sync(), c.unsynced.Close()))
+	written, created, imaged := c.fileWriter.stop(c.Fixture), c.fileCreator.stop(c.Fixture), c.imageWriter.stop(c.Fixture)
+	c.T.Logf("the clients made %d writes to the file, %d new files and %d writes to the image", written, created, imaged)
 
 	second := present.MountVolume("main")
-	for _, dir := range []string{c.mount.Dir, second.Dir} {
-		for name, records := range map[string]int{"log": logged, "unsynced": 1} {
-			data, err := os.ReadFile(filepath.Join(dir, name))
-			c.Check(err)
-			c.verify(filepath.Join(dir, name), data, records)
-		}
-		for n := range created {
-			name := filepath.Join(dir, fmt.Sprint("file-", n))
-			if data, err := os.ReadFile(name); err != nil || !bytes.Equal(data, record(n)) {
-				c.T.Errorf("wrong data in %s: %d bytes, error %v", name, len(data), err)
-			}
-		}
-	}
-	c.verifyLock(second)
-
-	for n := range imaged {
-		c.Check(c.image.do(fmt.Sprintf("read -P %d %d %d", record(n)[0], n*recordSize, recordSize)))
-	}
-	c.Check(c.image.flushAndQuit())
-	exported := filepath.Join(c.Dir, "exported")
-	present.Ashlar("image", "export", "vm", exported)
-	data, err = os.ReadFile(exported)
-	c.Check(err)
-	c.verify("the image", bytes.TrimRight(data, "\x00"), imaged)
-}
-
-// verify checks that data consists of a number of records.
-func (c *clients) verify(name string, data []byte, records int) {
-	c.T.Helper()
-	if len(data) != records*recordSize {
-		c.T.Errorf("wrong data in %s: got %d bytes, want %d", name, len(data), records*recordSize)
-		return
-	}
-	for n := range records {
-		if !bytes.Equal(data[n*recordSize:][:recordSize], record(n)) {
-			c.T.Errorf("wrong data in record %d of %s", n, name)
-		}
-	}
-}
-
-// verifyLock checks that the log's lock excludes another mount until the log is closed.
-func (c *clients) verifyLock(other *harness.Mount) {
-	file, err := os.OpenFile(filepath.Join(other.Dir, "log"), os.O_RDWR, 0)
-	c.Check(err)
-	defer file.Close()
-	lock := func() error { return unix.FcntlFlock(file.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}) }
-	if err := lock(); !errors.Is(err, unix.EAGAIN) {
+	locked := filepath.Join(second.Dir, "locked")
+	if err := tryLock(locked); !errors.Is(err, unix.EAGAIN) {
 		c.T.Errorf("locking the locked file on another mount: got %v, want EAGAIN", err)
 	}
-	c.Check(c.log.Close())
-	harness.EventuallySucceeds(c.T, "the lock is released", lock)
+	for g, records := range map[*guest]int{c.locked: written, c.unsynced: 1, c.deleted: 1, c.image: imaged} {
+		for n := range records {
+			c.Check(g.access("read", n))
+		}
+		c.Check(g.flushAndQuit())
+	}
+	harness.EventuallySucceeds(c.T, "the lock is released", func() error { return tryLock(locked) })
+
+	c.verifyDisk(locked, written)
+	c.verifyDisk(filepath.Join(second.Dir, "unsynced"), 1)
+	for n := range created {
+		name := filepath.Join(second.Dir, fmt.Sprint("file-", n))
+		if data, err := os.ReadFile(name); err != nil || string(data) != fmt.Sprint(n) {
+			c.T.Errorf("wrong data in %s: got %q and the error %v", name, data, err)
+		}
+	}
+	exported := filepath.Join(c.Dir, "exported")
+	present.Ashlar("image", "export", "vm", exported)
+	c.verifyDisk(exported, imaged)
+}
+
+// verifyDisk checks that a file has a number of records, followed by zeros.
+func (c *clients) verifyDisk(path string, records int) {
+	c.T.Helper()
+	got, err := os.ReadFile(path)
+	c.Check(err)
+	want := make([]byte, diskSize)
+	for n := range records {
+		copy(want[n*recordSize:], record(n))
+	}
+	if !bytes.Equal(got, want) {
+		c.T.Errorf("wrong data in %s, which should have %d records", path, records)
+	}
+}
+
+// tryLock acquires and releases a write lock on a whole file.
+func tryLock(path string) error {
+	file, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	return unix.FcntlFlock(file.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 }
 
 // writer makes numbered writes in the background, until one fails.
@@ -189,7 +177,7 @@ func (w *writer) stop(f *harness.Fixture) int {
 	return int(w.completed.Load())
 }
 
-// guest is a qemu-io process that uses an attached image, as a virtual machine does.
+// guest is a qemu-io process that uses an image or a file as its disk, as a virtual machine does.
 type guest struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
@@ -199,7 +187,7 @@ type guest struct {
 // attachImage creates the image "vm", attaches it with a hypervisor's key, and connects a guest.
 func attachImage(f *harness.Fixture) *guest {
 	key := filepath.Join(f.Dir, "hypervisor.toml")
-	f.Ashlar("image", "create", "vm", "--size", "64MiB")
+	f.Ashlar("image", "create", "vm", "--size", fmt.Sprint(diskSize))
 	f.Ashlar("key", "create", "hypervisor", "--images", "default", "--output", key)
 	host := &harness.Fixture{Cluster: f.As(key), T: f.T, Ctx: context.WithoutCancel(f.Ctx)}
 	host.Env = []string{attach.EnvDir + "=" + filepath.Join(f.Dir, "attached")}
@@ -211,8 +199,11 @@ func attachImage(f *harness.Fixture) *guest {
 		}
 		host.Ashlar("image", "detach", "vm", "--force")
 	})
+	return startGuest(f, "driver=raw,file.driver=nbd,file.reconnect-delay=60,file.server.type=unix,file.server.path="+attached.Socket)
+}
 
-	options := "driver=raw,file.driver=nbd,file.reconnect-delay=60,file.server.type=unix,file.server.path=" + attached.Socket
+// startGuest opens the disk that QEMU's block options describe.
+func startGuest(f *harness.Fixture, options string) *guest {
 	g := &guest{cmd: exec.CommandContext(f.Ctx, "qemu-io", "--cache=writeback", "--image-opts", options)}
 	out, err := g.cmd.StdoutPipe()
 	f.Check(err)
@@ -222,6 +213,11 @@ func attachImage(f *harness.Fixture) *guest {
 	f.Check(g.cmd.Start())
 	f.Check(g.awaitPrompt())
 	return g
+}
+
+// access writes or verifies record n. The verb is "read", "write", or "write -f" for a durable write.
+func (g *guest) access(verb string, n int) error {
+	return g.do(fmt.Sprintf("%s -P %d %d %d", verb, record(n)[0], n*recordSize, recordSize))
 }
 
 // do runs a command of qemu-io.
@@ -236,7 +232,7 @@ func (g *guest) awaitPrompt() error {
 	out, err := g.out.ReadString('>')
 	switch {
 	case strings.Contains(out, "verification failed"):
-		return fmt.Errorf("wrong data in the image: %s", out)
+		return fmt.Errorf("wrong data: %s", out)
 	case strings.Contains(out, "failed"):
 		return errors.New(out)
 	}

@@ -164,7 +164,7 @@ func doUsualWork(f *harness.Fixture) {
 		{"image create base --size 16MiB", ""},
 		{"image snapshot create base@first", ""},
 		{"image clone base@first copy", ""},
-		{"image resize copy --size 32MiB", ""},
+		{"image resize copy 32MiB", ""},
 		{"image list", "copy"},
 		{"image delete copy", ""},
 		{"key create app --volume work --output " + local + ".toml", ""},
