@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -69,7 +68,7 @@ func (mgr *Manager) nextRecalls(ctx context.Context) (r wire.DelegationRecalls, 
 		await(ctx, expired)
 		cancel()
 	}()
-	err = mgr.masters.DoIn(ctx, session, ashlar.Cred{Checked: true}, &wire.WatchDelegations{Gateways: state.ExportSessions}, &r)
+	err = mgr.masters.DoIn(ctx, session, ashlar.Cred{Checked: true}, &wire.WatchDelegations{}, &r)
 	return r, err
 }
 

@@ -185,8 +185,7 @@ func (mgr *Manager) take(m *term, who *Who) (*Record, error) {
 		case r.Host != 0 && r.Host != m.session:
 			continue
 		}
-		take := wire.TakeTenant{At: at, Name: who.Name, Label: who.Label, Keep: who.Keep}
-		err = mgr.ask(m.ctx, m, &wire.AdoptTenant{TakeTenant: take}, &r)
+		err = mgr.ask(m.ctx, m, &wire.TakeTenant{At: at, Name: who.Name, Label: who.Label, Keep: who.Keep}, &r)
 		if errors.Is(err, ashlar.Busy) {
 			continue
 		} else if err != nil {
