@@ -66,7 +66,7 @@ type Reader struct {
 	pages []atomic.Pointer[seenPage]
 }
 
-// seenPage is a page of records as it was during an opening (localread.Guest.Begin).
+// seenPage is a page of records as it was during an opening (localread.Reader.Begin).
 type seenPage struct {
 	opening uint64
 	metaPage

@@ -65,7 +65,7 @@ type heldSocket struct {
 
 // errWatchdog prevents a watchdog from starting another. A program that does not call IsWatchdog first would do so
 // without end.
-var errWatchdog = errors.New("cannot start the floating address watchdog: this program does not call address.IsGuard at startup")
+var errWatchdog = errors.New("cannot start the floating address watchdog: this program does not call address.IsWatchdog at startup")
 
 // start starts the process, unless it runs. mu must be held.
 func (w *watchdog) start() error {

@@ -47,7 +47,7 @@ type conn struct {
 	wrote    atomic.Bool // the client has sent a change
 	reported uint64      // the losses that need no more report; guarded by open.loss.mu
 
-	room *semaphore.Weighted // connMemoryMax
+	memory *semaphore.Weighted // connMemoryMax
 
 	mu      sync.Mutex
 	ready   []*task // answered, not yet sent
@@ -66,7 +66,7 @@ func newConn(ctx context.Context, h *handshake) *conn {
 		server: h.server, ctx: ctx, net: h.net, share: h.share, open: h.dev, dev: h.dev.dev,
 		structured: h.structured, status: h.meta == h.share, r: h.r,
 		lastRead: make(chan struct{}), delayed: semaphore.NewWeighted(connDelayedMax),
-		readerRole: make(chan struct{}, 1), room: semaphore.NewWeighted(connMemoryMax),
+		readerRole: make(chan struct{}, 1), memory: semaphore.NewWeighted(connMemoryMax),
 		quick: socket.NewWriter(h.net), reported: h.dev.loss.confirmed.Load(),
 	}
 }

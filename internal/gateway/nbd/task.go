@@ -34,11 +34,11 @@ var (
 // must still be live then.
 func (c *conn) newTask(n int) (*task, error) {
 	size := int64(bufpool.Size(n))
-	if err := c.room.Acquire(c.ctx, memoryOf(size)); err != nil {
+	if err := c.memory.Acquire(c.ctx, memoryOf(size)); err != nil {
 		return nil, err
 	}
 	if err := c.server.memory.Acquire(c.ctx, size); err != nil {
-		c.room.Release(memoryOf(size))
+		c.memory.Release(memoryOf(size))
 		return nil, err
 	}
 	t := tasks.Get().(*task)
@@ -53,7 +53,7 @@ func (c *conn) free(t *task) {
 	*t = task{}
 	tasks.Put(t)
 	c.server.memory.Release(size)
-	c.room.Release(memoryOf(size))
+	c.memory.Release(memoryOf(size))
 }
 
 // memoryOf returns the memory that a task counts against its connection. The minimum limits a connection to

@@ -374,7 +374,7 @@ func TestV3AccessControlListsAreSetAndKeptTo(t *testing.T) {
 	p.do(errAccess, lookup3, d, "heir")
 }
 
-// FuzzV3 makes any call of any program. No fuzzer finds a seal, so two patterns in the arguments stand for file handles.
+// FuzzV3 makes any call of any program. No fuzzer finds a valid MAC, so two patterns in the arguments stand for file handles.
 func FuzzV3(f *testing.F) {
 	dir, file := strings.Repeat("D", handleBytes), strings.Repeat("F", handleBytes)
 	seed := func(of portmap.Program, procedure uint8, args ...any) {

@@ -337,7 +337,7 @@ func TestANumberUsedAgainIsNotTheNode(t *testing.T) {
 	}
 	self.Start++
 	if self.alive() {
-		t.Error("another life of the number counts as alive")
+		t.Error("another process with the same ID counts as alive")
 	}
 	if err := self.signal(unix.SIGKILL); !errors.Is(err, os.ErrProcessDone) {
 		t.Errorf("signal: %v", err)

@@ -37,7 +37,7 @@ const (
 type ChunkFile interface {
 	// Read fills p with whole blocks that were compared with their checksums, and returns how much of
 	// it: not all if others are damaged, or not in memory and wait is false. opening is
-	// another whenever the file may have changed (localread.Guest.Begin).
+	// another whenever the file may have changed (localread.Reader.Begin).
 	Read(opening uint64, p []byte, off uint32, wait bool) int
 	Close() error
 }

@@ -37,8 +37,8 @@ func (s session) WatchDocumentNames(ctx context.Context, prefix string, revision
 	return s.conn.WatchDocumentNames(ctx, prefix, revision)
 }
 
-func (s session) OpenTargetSecret(ctx context.Context, record string, sealed []byte) ([]byte, error) {
-	return s.conn.DecryptTargetSecret(ctx, record, sealed)
+func (s session) OpenTargetSecret(ctx context.Context, record string, encrypted []byte) ([]byte, error) {
+	return s.conn.DecryptTargetSecret(ctx, record, encrypted)
 }
 
 func (s session) Share(ctx context.Context, name string) (func(), error) {

@@ -15,7 +15,7 @@ import (
 
 // With its reply to a READ, the owner of an image grants the sending gateway a read delegation. That gateway then
 // serves further reads directly from the chunkservers. The owner recalls all delegations before the state of a logical
-// unit changes, for example by a reservation. See docs/internals/decisions/0013-gateways-read-beside-the-owner.md.
+// unit changes, for example by a reservation. See docs/internals/decisions/0013-the-owner-delegates-reads.md.
 const (
 	// delegationTerm is the duration of a read delegation, counted from the time at which the READ was sent.
 	delegationTerm = state.ReadDelegationMax

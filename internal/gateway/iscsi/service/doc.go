@@ -97,7 +97,7 @@ type Cluster interface {
 	// WatchDocumentNames is like WatchDocuments, but also reports which documents have changed.
 	WatchDocumentNames(ctx context.Context, prefix string, revision uint64) (*wire.DocumentNames, error)
 	// OpenTargetSecret decrypts the CHAP secret in the record of a published image.
-	OpenTargetSecret(ctx context.Context, record string, sealed []byte) ([]byte, error)
+	OpenTargetSecret(ctx context.Context, record string, encrypted []byte) ([]byte, error)
 	// Ask asks another node.
 	Ask(ctx context.Context, addr string, m, reply wire.Message) error
 }

@@ -62,8 +62,8 @@ func (m *member) WatchDocumentNames(ctx context.Context, _ string, revision uint
 	}
 }
 
-func (m *member) OpenTargetSecret(_ context.Context, _ string, sealed []byte) ([]byte, error) {
-	return sealed, nil
+func (m *member) OpenTargetSecret(_ context.Context, _ string, encrypted []byte) ([]byte, error) {
+	return encrypted, nil
 }
 
 func (o *opened) Limited() bool { return o.m.limited.Load() }

@@ -1,5 +1,5 @@
 // Package clientstate lets a gateway own NFS client records. A record stores a client's locks and open files in the
-// masters' log, as notes, so that they outlive the gateway (docs/internals/protocol/tenants.md). The package is
+// masters' log, as notes, so that they outlive the gateway (docs/internals/protocol/nfs-clients.md). The package is
 // independent of the NFS version.
 //
 // A gateway is not notified when an address moves. It takes a record when its client calls. The masters ask the
