@@ -3,6 +3,8 @@ package exportfs
 import (
 	"strings"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/sys/textenc"
 )
 
 var confFiles = map[string]string{
@@ -40,7 +42,7 @@ func FuzzConf(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var c Conf
-		if _, err := c.Read(text); err == nil && c.ManageGIDs && !strings.Contains(strings.ToLower(string(text)), "manage-gids") {
+		if _, err := c.Read(text); err == nil && c.ManageGIDs && !strings.Contains(strings.ToLower(string(textenc.Decode(text))), "manage-gids") {
 			t.Errorf("%q turns manage-gids on", text)
 		}
 	})
