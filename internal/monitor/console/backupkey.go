@@ -59,7 +59,7 @@ func (b *backupKeys) get(token string) []byte {
 }
 
 // setBackupKey stores the uploaded key. A form without a file removes the stored key.
-func (v *visit) setBackupKey() {
+func (v *pageView) setBackupKey() {
 	if why := v.denial(browseRights); why != "" {
 		v.refuse(http.StatusForbidden, why)
 		return

@@ -57,7 +57,7 @@ type line struct {
 }
 
 // charts are of the node that the page is about, or else of the cluster.
-func (v *visit) charts(names []string) *charts {
+func (v *pageView) charts(names []string) *charts {
 	s := spans[1]
 	chosen := slices.IndexFunc(spans, func(s span) bool { return s.name == v.query.Get("span") })
 	if chosen >= 0 {
@@ -89,7 +89,7 @@ func (v *visit) charts(names []string) *charts {
 	return out
 }
 
-func (v *visit) history(s span) (*activity.Past, error) {
+func (v *pageView) history(s span) (*activity.Past, error) {
 	node := v.subject("")
 	past, _, err := recall(v, "history "+s.name+" "+node, v.needs(min(s.length/chartPeriods, 10*time.Second)), func(ctx context.Context) (*activity.Past, error) {
 		return activity.History(ctx, plumbing.Wire(v.conf.Conn), v.peers(node), s.length, chartPeriods), nil

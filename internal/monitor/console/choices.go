@@ -35,10 +35,10 @@ func (o option) Text() string {
 
 // offerChoices gives each input of a form its known values. If the cluster does not respond in time,
 // an input remains a text field.
-func (v *visit) offerChoices(f *form) {
+func (v *pageView) offerChoices(f *form) {
 	call := Call{Name: f.Name, Args: f.call.Args[:min(len(f.call.Args), 1)]} // later values may depend on the first
 	var offers map[string]Offer
-	if v.led() {
+	if v.hasLeader() {
 		call.Status, call.Gateways = v.known.Status, v.known.Gateways
 		offers, _, _ = recall(v, fmt.Sprintf("choices %s %q", call.Name, call.Args), v.needs(seldom), func(ctx context.Context) (map[string]Offer, error) {
 			return v.conf.Commands.Offers(ctx, call), nil

@@ -38,7 +38,7 @@ type Console struct {
 
 	answers memo
 	jobs    jobs
-	last    atomic.Pointer[sight]
+	last    atomic.Pointer[clusterState]
 
 	backupKeys backupKeys
 	listings   chan struct{} // has an element for each directory that is being read
@@ -54,24 +54,24 @@ func New(ctx context.Context, conf Config) *Console {
 	mux.HandleFunc("GET /static/{file}", serveStatic)
 	mux.HandleFunc("GET /sign-in", c.showSignIn)
 	mux.HandleFunc("POST /sign-in", c.signIn)
-	mux.Handle("POST /sign-out", c.signedIn((*visit).signOut))
-	mux.Handle("POST /theme", c.signedIn((*visit).setTheme))
+	mux.Handle("POST /sign-out", c.signedIn((*pageView).signOut))
+	mux.Handle("POST /theme", c.signedIn((*pageView).setTheme))
 	for _, p := range pages {
 		pattern := p.Path
 		if pattern == "/" {
 			pattern = "/{$}"
 		}
-		mux.Handle("GET "+pattern, c.signedIn(func(v *visit) { v.showPage(p) }))
+		mux.Handle("GET "+pattern, c.signedIn(func(v *pageView) { v.showPage(p) }))
 	}
-	mux.Handle("GET /run/{command...}", c.signedIn((*visit).showForm))
-	mux.Handle("POST /run/{command...}", c.signedIn((*visit).submit))
-	mux.Handle("GET /task/{name}", c.signedIn((*visit).showTask))
-	mux.Handle("POST /task/{name}", c.signedIn((*visit).submitTask))
-	mux.Handle("POST "+keyPath, c.signedIn((*visit).setBackupKey))
-	mux.Handle("GET /result/{id}", c.signedIn((*visit).showResult))
-	mux.Handle("POST /result/{id}", c.signedIn((*visit).submitConfirmation))
-	mux.Handle("GET /banner", c.signedIn((*visit).showBanner))
-	mux.Handle("GET /", c.signedIn(func(v *visit) { v.refuse(http.StatusNotFound, "There is no such page.") }))
+	mux.Handle("GET /run/{command...}", c.signedIn((*pageView).showForm))
+	mux.Handle("POST /run/{command...}", c.signedIn((*pageView).submit))
+	mux.Handle("GET /task/{name}", c.signedIn((*pageView).showTask))
+	mux.Handle("POST /task/{name}", c.signedIn((*pageView).submitTask))
+	mux.Handle("POST "+keyPath, c.signedIn((*pageView).setBackupKey))
+	mux.Handle("GET /result/{id}", c.signedIn((*pageView).showResult))
+	mux.Handle("POST /result/{id}", c.signedIn((*pageView).submitConfirmation))
+	mux.Handle("GET /banner", c.signedIn((*pageView).showBanner))
+	mux.Handle("GET /", c.signedIn(func(v *pageView) { v.refuse(http.StatusNotFound, "There is no such page.") }))
 	c.handler = http.NewCrossOriginProtection().Handler(mux)
 	return c
 }

@@ -66,7 +66,7 @@ func TestWhoIsLetIn(t *testing.T) {
 }
 
 func TestANodeThatIsReadOnlyOnlyReads(t *testing.T) {
-	v := &visit{Console: &Console{conf: Config{ReadOnly: true}}, who: access.Login{Role: access.Admin}}
+	v := &pageView{Console: &Console{conf: Config{ReadOnly: true}}, who: access.Login{Role: access.Admin}}
 	for _, e := range []Effect{Reads, Changes, Destroys} {
 		if why := v.denial(&Command{Role: access.Operator, Effect: e}); (why == "") != (e == Reads) {
 			t.Errorf("effect %d: %q", e, why)
@@ -120,7 +120,7 @@ func TestTablesAreSortedAndFilteredByTheAddress(t *testing.T) {
 	} {
 		r := httptest.NewRequest("GET", "/disks?"+query, nil)
 		var got []string
-		for _, row := range (&visit{r: r, query: r.URL.Query()}).grid(&panel{}, "t", b).Rows {
+		for _, row := range (&pageView{r: r, query: r.URL.Query()}).grid(&panel{}, "t", b).Rows {
 			got = append(got, row.Cells[0].Text)
 		}
 		if strings.Join(got, " ") != want {
@@ -133,7 +133,7 @@ func TestCellsAreShownByTheirKindAndNotTheirText(t *testing.T) {
 	in := table.New("node", "used", "disk", "state")
 	in.Add("failed 99%", table.Fraction(9, 10), table.Ref(table.Disk, 7), table.State(table.Bad, "ok"))
 	r := httptest.NewRequest("GET", "/disks", nil)
-	got := (&visit{r: r}).grid(&panel{}, "t", in).Rows[0].Cells
+	got := (&pageView{r: r}).grid(&panel{}, "t", in).Rows[0].Cells
 	want := []cell{
 		{Text: "failed 99%", Label: "node"},
 		{Text: "ok", Tone: "bad"},

@@ -18,7 +18,7 @@ type fact struct{ Name, Value string }
 
 // current runs the command that shows what a form changes. Of a list it keeps the rows of what the
 // form names, or the sentences if the form names nothing. It returns nil if nothing is left.
-func (v *visit) current(f *form) *current {
+func (v *pageView) current(f *form) *current {
 	c := v.conf.Commands.List()[f.ShownBy]
 	if c == nil || v.denial(c) != "" || len(f.Args) > 0 && len(f.call.Args) == 0 {
 		return nil
@@ -29,7 +29,7 @@ func (v *visit) current(f *form) *current {
 		call.Args = f.call.Args[:1]
 	}
 	out, _, err := v.read(call, often)
-	if err != nil || !v.led() { // running the form says what is wrong
+	if err != nil || !v.hasLeader() { // running the form says what is wrong
 		return nil
 	}
 	now, kept := &current{section: section{ID: "now", Command: call.words()}}, &Output{}

@@ -32,10 +32,10 @@ func namedObject(c *Command, values, was url.Values) string {
 
 // withCurrentValues adds the current settings of the object that a link names to the link's parameters.
 // It adds nothing if the object does not exist, or if the cluster does not respond.
-func (v *visit) withCurrentValues(c *Command, given url.Values) url.Values {
+func (v *pageView) withCurrentValues(c *Command, given url.Values) url.Values {
 	values := maps.Clone(given)
 	values.Del(wasKey)
-	if v.look(); !c.Edits || !v.led() {
+	if v.loadState(); !c.Edits || !v.hasLeader() {
 		return values
 	}
 	f := v.form(c, values, nil)

@@ -16,7 +16,7 @@ import (
 // browseRights is what the file browser requires.
 var browseRights = &Command{Role: access.Admin, Effect: Reads}
 
-func (v *visit) seesFiles() bool { return v.who.Role.Includes(browseRights.Role) }
+func (v *pageView) seesFiles() bool { return v.who.Role.Includes(browseRights.Role) }
 
 // ProblemWithoutFileNames returns the description of a problem for a role that may not see file names.
 func ProblemWithoutFileNames(kind, what string) string {
@@ -53,7 +53,7 @@ func EventWithoutFileNames(e admin.Event) admin.Event {
 }
 
 // withoutFileNames returns a copy whose problems name no files.
-func (s *sight) withoutFileNames() *sight {
+func (s *clusterState) withoutFileNames() *clusterState {
 	hide := func(r *health.Report) *health.Report {
 		if r == nil {
 			return nil
@@ -65,8 +65,8 @@ func (s *sight) withoutFileNames() *sight {
 		}
 		return &report
 	}
-	out := &sight{report: hide(s.report), knownAt: s.knownAt}
-	if out.known = out.report; !s.led() {
+	out := &clusterState{report: hide(s.report), knownAt: s.knownAt}
+	if out.known = out.report; !s.hasLeader() {
 		out.known = hide(s.known)
 	}
 	return out

@@ -90,14 +90,14 @@ type fileBrowser struct {
 	Here                string
 }
 
-func (v *visit) browse() any {
+func (v *pageView) browse() any {
 	volume, dir, _ := strings.Cut(unquoted(v.query.Get("path")), ":")
 	l := location{volume: volume, dir: path.Join("/", dir), in: v.query.Get("in"), version: v.query.Get("version")}
 	if !slices.ContainsFunc(places, func(c Choice) bool { return c.Value == l.in }) {
 		l.in = inVolume
 	}
 	b := &fileBrowser{section: section{ID: "files"}, Crumbs: []link{{Text: "Volumes", URL: "/files"}}, Here: v.r.URL.RequestURI()}
-	if !v.led() {
+	if !v.hasLeader() {
 		b.Parts = []part{{Empty: "Files are unavailable while the masters have no leader."}}
 		return b
 	}
@@ -115,7 +115,7 @@ func (v *visit) browse() any {
 }
 
 // showVolumes shows the live volumes, or those in the backups.
-func (v *visit) showVolumes(ctx context.Context, b *fileBrowser, l location) {
+func (v *pageView) showVolumes(ctx context.Context, b *fileBrowser, l location) {
 	b.Crumbs[0].Current, b.In = true, l.in
 	for _, place := range places {
 		b.Tabs = append(b.Tabs, link{Text: place.Note, URL: location{in: place.Value}.url(), Current: place.Value == l.in})
@@ -131,7 +131,7 @@ func (v *visit) showVolumes(ctx context.Context, b *fileBrowser, l location) {
 }
 
 // volumeOfBackup returns the volume that the job in JOB/BACKUP backs up, or "" for a site job.
-func (v *visit) volumeOfBackup(version string) string {
+func (v *pageView) volumeOfBackup(version string) string {
 	name, _, _ := strings.Cut(version, "/")
 	for _, j := range v.known.BackupJobs {
 		if j.Name == name {
@@ -141,7 +141,7 @@ func (v *visit) volumeOfBackup(version string) string {
 	return ""
 }
 
-func (v *visit) volumeRows(l location) part {
+func (v *pageView) volumeRows(l location) part {
 	g := &grid{Name: "Volumes", Columns: []column{{Name: "volume"}, {Name: "files and folders", Number: true}, {Name: "size", Number: true}}}
 	for _, volume := range v.known.Volumes {
 		l.volume = volume.Name
@@ -176,7 +176,7 @@ func (b *fileBrowser) navigate(l location) {
 	}
 }
 
-func (v *visit) showDirectory(ctx context.Context, b *fileBrowser, l location) error {
+func (v *pageView) showDirectory(ctx context.Context, b *fileBrowser, l location) error {
 	if l.in == inSnapshot || l.in == inBackup {
 		versions, err := v.versions(ctx, l)
 		if err != nil && len(versions) == 0 {
@@ -219,7 +219,7 @@ func (v *visit) showDirectory(ctx context.Context, b *fileBrowser, l location) e
 }
 
 // readListing runs the command of a listing, and notes on the page if the result is incomplete.
-func (v *visit) readListing(ctx context.Context, b *fileBrowser, call Call, list *listing) error {
+func (v *pageView) readListing(ctx context.Context, b *fileBrowser, call Call, list *listing) error {
 	select {
 	case v.listings <- struct{}{}:
 		defer func() { <-v.listings }()
@@ -260,7 +260,7 @@ func (v *visit) readListing(ctx context.Context, b *fileBrowser, call Call, list
 }
 
 // addFolderSizes gives the subdirectories their last measured sizes, and returns a sentence on the age of these.
-func (v *visit) addFolderSizes(ctx context.Context, l location, list *listing) string {
+func (v *pageView) addFolderSizes(ctx context.Context, l location, list *listing) string {
 	u, err := v.conf.Conn.Usage(ctx, report.UsageQuery{Volume: l.volume, Path: l.dir})
 	switch {
 	case err != nil: // the files are still worth showing
@@ -277,7 +277,7 @@ func (v *visit) addFolderSizes(ctx context.Context, l location, list *listing) s
 }
 
 // runNow runs a command that changes nothing, and shares its output with no other page.
-func (v *visit) runNow(ctx context.Context, call Call) (*Output, error) {
+func (v *pageView) runNow(ctx context.Context, call Call) (*Output, error) {
 	if why := v.denial(v.conf.Commands.List()[call.Name]); why != "" {
 		return nil, errors.New(why)
 	}
@@ -288,7 +288,7 @@ func (v *visit) runNow(ctx context.Context, call Call) (*Output, error) {
 
 // versions returns the snapshots or the backups of a volume, newest first. If it cannot read a job, it
 // returns an error and the backups of the other jobs.
-func (v *visit) versions(ctx context.Context, l location) (all []Choice, err error) {
+func (v *pageView) versions(ctx context.Context, l location) (all []Choice, err error) {
 	if l.in == inSnapshot {
 		out, err := v.runNow(ctx, Call{Name: "snapshot list", Args: []string{l.volume}})
 		if err != nil {
@@ -317,7 +317,7 @@ func (v *visit) versions(ctx context.Context, l location) (all []Choice, err err
 	return all, err
 }
 
-func (v *visit) noVersions(l location) ([]part, []link) {
+func (v *pageView) noVersions(l location) ([]part, []link) {
 	text, actions := "This volume has no backup yet.", []action{{"Set up a backup", "/task/backup?source={}:"}}
 	if l.in == inSnapshot {
 		text, actions = "This volume has no snapshot yet.", []action{{"New snapshot", "snapshot create: {}"}}
@@ -326,7 +326,7 @@ func (v *visit) noVersions(l location) ([]part, []link) {
 }
 
 // listCall returns the command that lists a location.
-func (v *visit) listCall(l location) Call {
+func (v *pageView) listCall(l location) Call {
 	switch l.in {
 	case inSnapshot:
 		_, name, _ := strings.Cut(l.version, "@")
@@ -345,7 +345,7 @@ func (v *visit) listCall(l location) Call {
 }
 
 // showRows adds one page of a listing.
-func (v *visit) showRows(b *fileBrowser, l location, list *listing) {
+func (v *pageView) showRows(b *fileBrowser, l location, list *listing) {
 	b.Filter = v.query.Get("q")
 	rows := list.sorted(v.query.Get("sort"))
 	if len(rows) == 0 {
@@ -376,7 +376,7 @@ func (v *visit) showRows(b *fileBrowser, l location, list *listing) {
 	b.Parts = []part{{Table: g}}
 }
 
-func (v *visit) fileColumns(l location) []column {
+func (v *pageView) fileColumns(l location) []column {
 	columns := []column{{Name: "name"}, {Name: "size", Number: true}, {Name: "modified"}, {Name: "owner"}, {Name: "permissions"}}
 	if l.in == inTrash {
 		columns[2].Name, columns[4].Name = "deleted", "note"
@@ -419,12 +419,12 @@ func (l location) cells(r *fileRow, columns []column) []cell {
 }
 
 // taskLink returns a link to a task that leads back to this page.
-func (v *visit) taskLink(text, subject, task string, answers ...string) link {
+func (v *pageView) taskLink(text, subject, task string, answers ...string) link {
 	to := TaskURL(task, append(answers, "back", v.r.URL.RequestURI())...)
 	return link{Text: text, Label: text + " " + ashlar.Printable(subject), URL: to}
 }
 
-func (v *visit) restoreLink(text string, l location, id uint64, isDir bool) link {
+func (v *pageView) restoreLink(text string, l location, id uint64, isDir bool) link {
 	answers := []string{"path", l.text(), l.in, l.version, "folder", map[bool]string{true: "true"}[isDir]}
 	if l.in == inTrash {
 		answers[3] = fmt.Sprint(id)
@@ -432,7 +432,7 @@ func (v *visit) restoreLink(text string, l location, id uint64, isDir bool) link
 	return v.taskLink(text, path.Base(path.Join(l.volume, l.dir)), "restore", answers...)
 }
 
-func (v *visit) fileActions(l location, r *fileRow) []link {
+func (v *pageView) fileActions(l location, r *fileRow) []link {
 	switch l = l.at(r.Path); {
 	case v.denial(taskRights) != "":
 		return nil
@@ -446,7 +446,7 @@ func (v *visit) fileActions(l location, r *fileRow) []link {
 	return []link{v.taskLink("Edit", r.name, "permissions", "path", l.text())}
 }
 
-func (v *visit) folderActions(l location, hasEntries bool) []link {
+func (v *pageView) folderActions(l location, hasEntries bool) []link {
 	switch {
 	case v.denial(taskRights) != "" || l.in == inTrash && !hasEntries:
 		return nil

@@ -22,7 +22,7 @@ type backedUp struct {
 
 // backedUpSources returns the contents of the site backup JOB/BACKUP. Without a version, it returns the volumes of
 // all jobs and the images of site jobs, each with its newest backup. It continues past a job that it cannot read.
-func (v *visit) backedUpSources(ctx context.Context, version string) (all []backedUp, err error) {
+func (v *pageView) backedUpSources(ctx context.Context, version string) (all []backedUp, err error) {
 	only, id, _ := strings.Cut(version, "/")
 	flags := map[string][]string{"sources": {"true"}}
 	if id != "" {
@@ -50,7 +50,7 @@ func (v *visit) backedUpSources(ctx context.Context, version string) (all []back
 }
 
 // backedUpRows shows the result of backedUpSources. A volume is browsed, and an image is restored as a whole.
-func (v *visit) backedUpRows(ctx context.Context, version string) (part, error) {
+func (v *pageView) backedUpRows(ctx context.Context, version string) (part, error) {
 	all, err := v.backedUpSources(ctx, version)
 	if len(all) == 0 {
 		return part{Empty: "No backup has a volume yet."}, err

@@ -49,9 +49,9 @@ func (c *fileCommands) browse(t *testing.T, query string, jobs ...string) *fileB
 	}
 	r := httptest.NewRequest("GET", "/files?path=main:/&"+query, nil)
 	c.listed = 0
-	v := &visit{
+	v := &pageView{
 		Console: New(t.Context(), Config{ReadOnly: true, Commands: c, Logger: quiet}), r: r, query: r.URL.Query(),
-		who: access.Login{Role: access.Admin}, sight: &sight{report: report, known: report},
+		who: access.Login{Role: access.Admin}, clusterState: &clusterState{report: report, known: report},
 	}
 	return v.browse().(*fileBrowser)
 }

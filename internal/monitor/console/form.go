@@ -22,7 +22,7 @@ import (
 const confirmTimeout = 8 * time.Second
 
 // denial says why the visitor may not run a command, "" if they may.
-func (v *visit) denial(c *Command) string {
+func (v *pageView) denial(c *Command) string {
 	switch {
 	case !v.who.Role.Includes(c.Role):
 		return fmt.Sprintf("This action requires the role %s. Your role is %s.", c.Role, v.who.Role)
@@ -41,7 +41,7 @@ func argKey(i int) string        { return fmt.Sprint("arg", i+1) }
 func flagKey(name string) string { return "--" + name }
 
 // actions returns links to the forms of those that the visitor may take.
-func (v *visit) actions(list []action, value func(string) string) (out []link) {
+func (v *pageView) actions(list []action, value func(string) string) (out []link) {
 	for _, a := range list {
 		if strings.HasPrefix(a.command, "/") {
 			out = append(out, v.pageLink(a, value)...)
@@ -62,7 +62,7 @@ func (v *visit) actions(list []action, value func(string) string) (out []link) {
 var placeholder = regexp.MustCompile(`\{[^}]*\}`)
 
 // pageLink returns the link of an action that leads to a task or to the file browser, if the visitor may follow it.
-func (v *visit) pageLink(a action, value func(string) string) []link {
+func (v *pageView) pageLink(a action, value func(string) string) []link {
 	l := link{Text: a.label, Label: a.label}
 	l.URL = placeholder.ReplaceAllStringFunc(a.command, func(name string) string {
 		text := value(strings.Trim(name, "{}"))
@@ -80,7 +80,7 @@ func (v *visit) pageLink(a action, value func(string) string) []link {
 	return []link{l}
 }
 
-func (v *visit) backsUpImage(job string) bool {
+func (v *pageView) backsUpImage(job string) bool {
 	for _, j := range v.report.BackupJobs {
 		if j.Name == job {
 			return j.Image != ""
@@ -91,7 +91,7 @@ func (v *visit) backsUpImage(job string) bool {
 
 // pointless tells whether the status shows that a call would change nothing or is premature,
 // such as resuming a repair that is not paused.
-func (v *visit) pointless(call Call) bool {
+func (v *pageView) pointless(call Call) bool {
 	if len(call.Args) != 1 {
 		return false
 	}
@@ -114,7 +114,7 @@ func (v *visit) pointless(call Call) bool {
 
 // removable reports whether a page offers to remove a node. A node that has just gone down will
 // probably return, and a running node must be drained first unless it is only a master.
-func (v *visit) removable(name string) bool {
+func (v *pageView) removable(name string) bool {
 	i := slices.IndexFunc(v.report.Nodes, func(n wire.NodeStatus) bool { return n.Name == name })
 	if i >= 0 && v.report.Nodes[i].Drain {
 		return true
@@ -124,7 +124,7 @@ func (v *visit) removable(name string) bool {
 }
 
 // formOf returns the address of a form that is filled in with a call, and leads back here.
-func (v *visit) formOf(call Call) string {
+func (v *pageView) formOf(call Call) string {
 	q := url.Values{"back": {v.r.URL.RequestURI()}}
 	for i, arg := range call.Args {
 		q.Set(argKey(i), quoted(arg))
@@ -142,7 +142,7 @@ type family struct {
 }
 
 // families lists all commands that the visitor may run.
-func (v *visit) families() any {
+func (v *pageView) families() any {
 	var out []family
 	all := v.conf.Commands.List()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -213,8 +213,8 @@ func (in *input) fill(typed string) (values []string) {
 	return values
 }
 
-// command returns that of the address, or refuses the visit.
-func (v *visit) command() *Command {
+// command returns that of the address, or refuses the request.
+func (v *pageView) command() *Command {
 	c := v.conf.Commands.List()[strings.ReplaceAll(v.r.PathValue("command"), "/", " ")]
 	if c == nil {
 		v.refuse(http.StatusNotFound, "The console has no such command. Commands that act on the local machine are available only in a terminal.")
@@ -228,7 +228,7 @@ func (v *visit) command() *Command {
 }
 
 // form fills in that of a command. Nothing but its fields gets into the call.
-func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *form {
+func (v *pageView) form(c *Command, values url.Values, files map[string][]byte) *form {
 	f := &form{Command: c, Path: formPath(c.Name), Back: within(values.Get("back")), sure: values.Has("sure")}
 	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: v.actor(v.who, v.r), Secret: values.Get("secret"), Files: files, SeesFiles: v.seesFiles(), Asks: true}
 	if f.call.Was = formerValues(c, values); f.call.Was != nil {
@@ -266,8 +266,8 @@ func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *fo
 	return f
 }
 
-func (v *visit) present(status int, f *form) {
-	v.look()
+func (v *pageView) present(status int, f *form) {
+	v.loadState()
 	if !f.forScript {
 		v.offerChoices(f)
 	}
@@ -276,13 +276,13 @@ func (v *visit) present(status int, f *form) {
 	v.show(status, "form", frame{Title: f.Name, Under: pageAt(f.Back), Detail: true, Body: f})
 }
 
-func (v *visit) showForm() {
+func (v *pageView) showForm() {
 	if c := v.command(); c != nil {
 		v.present(http.StatusOK, v.form(c, v.withCurrentValues(c, v.query), nil))
 	}
 }
 
-func (v *visit) submit() {
+func (v *pageView) submit() {
 	c := v.command()
 	if c == nil {
 		return
@@ -311,7 +311,7 @@ func (v *visit) submit() {
 	}
 }
 
-func (v *visit) run(f *form) (*job, error) {
+func (v *pageView) run(f *form) (*job, error) {
 	if f.missing != nil {
 		return nil, f.missing
 	}
@@ -322,7 +322,7 @@ func (v *visit) run(f *form) (*job, error) {
 }
 
 // confirm asks the masters whether the visitor still may: this node may not have heard the latest.
-func (v *visit) confirm(c *Command) error {
+func (v *pageView) confirm(c *Command) error {
 	ctx, cancel := context.WithTimeout(v.r.Context(), confirmTimeout)
 	defer cancel()
 	if err := v.conf.Gate.Refresh(ctx); err != nil {

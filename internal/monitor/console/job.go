@@ -31,7 +31,7 @@ type job struct {
 	task        *taskRun      // nil for a single command
 	call        Call          // of a single command; after its end, only while it awaits a confirmation
 	askedAgain  time.Time     // when it has repeated a question whose effect had changed
-	submission  string        // see visit.once
+	submission  string        // see pageView.once
 	done        chan struct{} // then out and err may be read
 	out         Output
 	err         error
@@ -87,7 +87,7 @@ func (js *jobs) find(id, token string) *job {
 }
 
 // launch runs a job for the visitor, and waits for it at most jobWait.
-func (v *visit) launch(j *job, run func(context.Context) error) error {
+func (v *pageView) launch(j *job, run func(context.Context) error) error {
 	c := v.Console
 	j.id, j.name, j.token, j.done = rand.Text(), v.who.Name, v.token(v.r), make(chan struct{})
 	j.sawFiles, j.submission = v.seesFiles(), v.submission
@@ -124,7 +124,7 @@ func (c *Console) runCommand(ctx context.Context, call Call, text string, out *O
 }
 
 // start runs a single command as a job. If the call confirms a question, asked is the job that has asked it.
-func (v *visit) start(command *Command, call Call, back string, asked *job) (*job, error) {
+func (v *pageView) start(command *Command, call Call, back string, asked *job) (*job, error) {
 	if command.Effect != Reads {
 		if err := v.confirm(command); err != nil {
 			return nil, fmt.Errorf("nothing was done: %w", err)

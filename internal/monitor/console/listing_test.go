@@ -41,7 +41,7 @@ func TestALargeDirectoryIsShownInPages(t *testing.T) {
 		for i := range uint64(99_901) {
 			list.add(File{Path: fmt.Sprint("/f", i+1), Size: i})
 		}
-		v := &visit{Console: &Console{conf: Config{ReadOnly: true}}, r: r, query: r.URL.Query(), who: access.Login{Role: access.Admin}}
+		v := &pageView{Console: &Console{conf: Config{ReadOnly: true}}, r: r, query: r.URL.Query(), who: access.Login{Role: access.Admin}}
 		v.showRows(b, location{volume: "main", dir: "/"}, list)
 		if rows := b.Parts[0].Table.Rows; len(rows) > rowsFirst || [2]string{rows[0].Cells[0].Text, b.Count} != want {
 			t.Errorf("%q: %d rows from %s on, %q", query, len(rows), rows[0].Cells[0].Text, b.Count)

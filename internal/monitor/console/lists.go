@@ -19,7 +19,7 @@ import (
 // SessionPrefix begins the names of the sessions that consoles open for a moment. They are no clients to show.
 const SessionPrefix = "console "
 
-func (v *visit) listMasters() (*Output, time.Time, error) {
+func (v *pageView) listMasters() (*Output, time.Time, error) {
 	if l := v.report.Leaderless; l != nil {
 		t := table.New("node", "address", "state", "follows", "term", "why")
 		for _, m := range l.Masters {
@@ -48,7 +48,7 @@ func (v *visit) listMasters() (*Output, time.Time, error) {
 	return outputOf(t), time.Now(), nil
 }
 
-func (v *visit) listGroups() (*Output, time.Time, error) {
+func (v *pageView) listGroups() (*Output, time.Time, error) {
 	if v.known == nil {
 		return nil, time.Time{}, errNoAnswer
 	}
@@ -74,7 +74,7 @@ func sessionsOf(st *wire.Status) []wire.SessionState {
 	return slices.DeleteFunc(slices.Clone(st.Sessions), func(s wire.SessionState) bool { return strings.HasPrefix(s.Name, SessionPrefix) })
 }
 
-func (v *visit) listSessions() (*Output, time.Time, error) {
+func (v *pageView) listSessions() (*Output, time.Time, error) {
 	if v.known == nil {
 		return nil, time.Time{}, errNoAnswer
 	}
@@ -96,7 +96,7 @@ func rateCells(r activity.Rates) []any {
 }
 
 // listLive makes a table of the activity that nodes report. Commas separate the columns.
-func (v *visit) listLive(columns string, fill func(*table.Table, *activity.Live)) (*Output, time.Time, error) {
+func (v *pageView) listLive(columns string, fill func(*table.Table, *activity.Live)) (*Output, time.Time, error) {
 	l, at, err := v.activity()
 	if err != nil {
 		return nil, at, err
@@ -115,7 +115,7 @@ func without(silent []string) string {
 	return "These figures omit nodes that do not respond: " + strings.Join(silent, ", ") + "."
 }
 
-func (v *visit) listClients() (*Output, time.Time, error) {
+func (v *pageView) listClients() (*Output, time.Time, error) {
 	return v.listLive("client,protocol,uses,through,"+rateColumns+",has read,has written", func(t *table.Table, l *activity.Live) {
 		for _, c := range l.Clients {
 			if c.Read+c.Written > 0 || c.Requests() > 0 && !strings.HasPrefix(c.Name, SessionPrefix) {
@@ -126,7 +126,7 @@ func (v *visit) listClients() (*Output, time.Time, error) {
 	})
 }
 
-func (v *visit) listLoads() (*Output, time.Time, error) {
+func (v *pageView) listLoads() (*Output, time.Time, error) {
 	return v.listLive("node,"+rateColumns+",repair,cores,memory", func(t *table.Table, l *activity.Live) {
 		for _, n := range l.Nodes {
 			t.Add(slices.Concat([]any{table.Ref(table.Node, n.Name)}, rateCells(n.Data),
@@ -135,7 +135,7 @@ func (v *visit) listLoads() (*Output, time.Time, error) {
 	})
 }
 
-func (v *visit) listDiskLoads() (*Output, time.Time, error) {
+func (v *pageView) listDiskLoads() (*Output, time.Time, error) {
 	return v.listLive("node,path,"+rateColumns, func(t *table.Table, l *activity.Live) {
 		for _, d := range l.Disks {
 			t.Add(append([]any{table.Ref(table.Node, d.Node), d.Path}, rateCells(d.Rates)...)...)
@@ -143,7 +143,7 @@ func (v *visit) listDiskLoads() (*Output, time.Time, error) {
 	})
 }
 
-func (v *visit) listEvents() (*Output, time.Time, error) {
+func (v *pageView) listEvents() (*Output, time.Time, error) {
 	events, at, err := v.latestEvents()
 	t := table.New("time", "what", "by", "how")
 	for _, e := range events {

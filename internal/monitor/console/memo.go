@@ -53,7 +53,7 @@ func (m *memo) outdate() {
 }
 
 // recall returns an answer, and when it was asked for. Without the time to wait nothing is asked.
-func recall[T any](v *visit, key string, n need, ask func(context.Context) (T, error)) (T, time.Time, error) {
+func recall[T any](v *pageView, key string, n need, ask func(context.Context) (T, error)) (T, time.Time, error) {
 	a := v.answers.get(v.ctx, key, n, func(ctx context.Context) (any, error) { return ask(ctx) })
 	value, _ := a.value.(T) // or there is an error
 	return value, a.asked, a.err

@@ -90,7 +90,7 @@ type slot struct {
 
 type event struct{ Time, Text string }
 
-func (v *visit) overview() any {
+func (v *pageView) overview() any {
 	state := v.report.Health
 	if state == "ok" && len(v.report.Problems) > 0 {
 		state = "warning"
@@ -105,8 +105,8 @@ func (v *visit) overview() any {
 	if len(o.Problems) > problemsShown {
 		o.Problems, o.More = o.Problems[:problemsShown], o.Problems[problemsShown:]
 	}
-	if !v.led() {
-		o.Masters = v.section(&panel{title: "Masters", make: (*visit).listMasters})
+	if !v.hasLeader() {
+		o.Masters = v.section(&panel{title: "Masters", make: (*pageView).listMasters})
 		return o
 	}
 	for _, p := range v.report.Pools {
@@ -143,7 +143,7 @@ var repairTitles = map[string]string{
 	report.RepairRestore: "Repairing pool ", report.RepairDrain: "Draining disks of pool ", report.RepairRebalance: "Rebalancing pool ",
 }
 
-func (v *visit) repair(p wire.PoolStatus) repair {
+func (v *pageView) repair(p wire.PoolStatus) repair {
 	r, act := p.Repair, action{"Pause", "repair pause: {}"}
 	reason := cmp.Or(r.Reason, report.RepairRestore)
 	out := repair{
@@ -178,7 +178,7 @@ func redundancy(groups []wire.GroupStatus) figure {
 	return f
 }
 
-func (v *visit) traffic() []figure {
+func (v *pageView) traffic() []figure {
 	bytes, requests := figure{Title: "Throughput", URL: "/charts", Value: "-"}, figure{Title: "Requests", URL: "/clients", Value: "-"}
 	if l, at, err := v.activity(); err == nil && time.Since(at) < staleAfter {
 		d, m := l.Total.Data, l.Total.Metadata

@@ -4,17 +4,17 @@ const noQuota = "No directory has a quota."
 
 // pages is all of them, in the order of the menu.
 var pages = []*page{
-	{Path: "/", Title: "Overview", template: "overview", body: (*visit).overview, charts: []string{"throughput", "requests", "latency"}},
-	{Path: "/tasks", Title: "Tasks", template: "tasks", body: (*visit).tasks, rights: taskRights},
+	{Path: "/", Title: "Overview", template: "overview", body: (*pageView).overview, charts: []string{"throughput", "requests", "latency"}},
+	{Path: "/tasks", Title: "Tasks", template: "tasks", body: (*pageView).tasks, rights: taskRights},
 	{Path: "/charts", Title: "Charts", charts: allCharts},
 	{Path: "/events", Title: "Events", actions: []action{{"Search older events", "events: --since=7d"}}, panels: []panel{
-		{title: "Latest events", make: (*visit).listEvents, empty: "No events have been recorded yet."},
+		{title: "Latest events", make: (*pageView).listEvents, empty: "No events have been recorded yet."},
 	}},
 
 	{Heading: "Storage", Path: "/nodes", Title: "Nodes", actions: []action{{"Invite a node", "node token"}}, panels: []panel{
 		{title: "Nodes", command: "node list"},
-		{title: "Load", make: (*visit).listLoads},
-		{title: "Masters", make: (*visit).listMasters, actions: []action{{"Add a master", "node add"}}},
+		{title: "Load", make: (*pageView).listLoads},
+		{title: "Masters", make: (*pageView).listMasters, actions: []action{{"Add a master", "node add"}}},
 		{title: "Gateways", command: "gateway list", every: seldom, empty: "No node has the gateway role."},
 		{title: "Releases", command: "upgrade status", actions: []action{{"Finish the upgrade", "upgrade finish"}}},
 	}},
@@ -34,7 +34,7 @@ var pages = []*page{
 	{Path: "/disks", Title: "Disks", actions: []action{{"Add a disk", "disk add"}, {"Replace a disk", "/task/replace"}, {"Scrub all", "disk scrub"}}, panels: []panel{
 		{title: "Disks", command: "disk list", empty: "No node has a disk yet."},
 		{title: "Automatic scrub", command: "scrub status", actions: []action{{"Edit", "scrub set"}, {"Pause", "scrub pause"}, {"Resume", "scrub resume"}}},
-		{title: "Load", make: (*visit).listDiskLoads},
+		{title: "Load", make: (*pageView).listDiskLoads},
 		{title: "Encryption at rest", command: "encryption status", every: seldom, actions: []action{{"Edit", "encryption require"}, {"Edit the recovery keys", "encryption recovery-key"}}},
 	}},
 	{
@@ -64,7 +64,7 @@ var pages = []*page{
 			actions: []action{{"Assign a pool", "pool assign"}, {"Unassign", "pool unassign"}}, each: []action{{"Edit", "pool assign: {path} {pool}"}},
 		},
 		{title: "Repair", command: "repair status", each: []action{{"Pause", "repair pause: {pool}"}, {"Resume", "repair resume: {pool}"}}},
-		{title: "Placement groups", make: (*visit).listGroups},
+		{title: "Placement groups", make: (*pageView).listGroups},
 		{
 			title: "Lost data", command: "lost history", every: seldom, empty: "No loss of data is recorded.",
 			actions: []action{{"List unavailable files", "lost list"}}, each: []action{{"Files", "lost list: {loss}"}},
@@ -109,7 +109,7 @@ var pages = []*page{
 	{Path: "/schedule", Title: "Schedule", under: "/volumes", actions: []action{{"Edit", "snapshot schedule add: {} --replace=true"}, {"Remove", "snapshot schedule remove: {}"}}, panels: []panel{
 		{title: "Times and snapshots", command: "snapshot schedule list: {}", every: seldom},
 	}},
-	{Path: "/files", Title: "Files", template: "files", body: (*visit).browse, rights: browseRights},
+	{Path: "/files", Title: "Files", template: "files", body: (*pageView).browse, rights: browseRights},
 	{Path: "/backups", Title: "Backups", actions: []action{{"Set up a backup", "/task/backup"}, {"Add a job with all options", "backup add"}}, panels: []panel{{
 		title: "Backup jobs", command: "backup status", every: often, empty: "No backup job yet. A job copies a volume, an image or the whole site to a store outside the cluster.",
 		each: []action{{"Edit", "backup set: {job}"}},
@@ -124,7 +124,7 @@ var pages = []*page{
 			{"Protect", "backup protect: {} {unprotected}"}, {"Unprotect", "backup unprotect: {} {protected}"}, {"Delete", "backup delete: {} {unprotected}"},
 		}}},
 	},
-	{Path: "/usage", Title: "Used space", template: "usage", body: (*visit).usage},
+	{Path: "/usage", Title: "Used space", template: "usage", body: (*pageView).usage},
 	{Path: "/quotas", Title: "Quotas", actions: []action{{"Set a quota", "quota set"}}, panels: []panel{{
 		title: "Quotas", command: "quota list", every: seldom, empty: noQuota,
 		each: []action{{"Edit", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},
@@ -240,8 +240,8 @@ var pages = []*page{
 		},
 	}},
 	{Path: "/clients", Title: "Clients", panels: []panel{
-		{title: "Activity", make: (*visit).listClients, empty: "No client has read or written for ten minutes."},
-		{title: "Mounts and programs", make: (*visit).listSessions, empty: "Nothing is mounted, and no program is connected."},
+		{title: "Activity", make: (*pageView).listClients, empty: "No client has read or written for ten minutes."},
+		{title: "Mounts and programs", make: (*pageView).listSessions, empty: "Nothing is mounted, and no program is connected."},
 		{title: "iSCSI sessions", command: "target session list", every: seldom, empty: "No initiator is logged in.", each: []action{{"Close", "target session close: {target} {session}"}}},
 		{title: "NFS clients", command: "export clients", every: seldom, empty: "No NFS client is connected.", each: []action{{"Evict", "export evict: {id}"}}},
 	}},
@@ -267,5 +267,5 @@ var pages = []*page{
 		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}}, each: []action{{"Edit", "key set: {editable}"}, {"Revoke", "key revoke: {id}"}}},
 		{title: "Authentication and encryption", command: "trust status", every: seldom, actions: []action{{"Edit", "trust encrypt"}, {"Retire the secret", "trust retire-secret"}}},
 	}},
-	{Path: "/commands", Title: "All commands", template: "commands", body: (*visit).families},
+	{Path: "/commands", Title: "All commands", template: "commands", body: (*pageView).families},
 }

@@ -17,9 +17,9 @@ type page struct {
 	Path, Title string
 	Heading     string // of the menu, before this entry
 	under       string
-	rights      *Command         // nil if every role may open it
-	template    string           // "" for panels alone
-	body        func(*visit) any // for the template
+	rights      *Command            // nil if every role may open it
+	template    string              // "" for panels alone
+	body        func(*pageView) any // for the template
 	actions     []action
 	charts      []string // by name; allCharts
 	panels      []panel
@@ -33,7 +33,7 @@ type panel struct {
 	title   string
 	command string // for parseCall; {} is what the page is about
 	every   time.Duration
-	make    func(*visit) (*Output, time.Time, error)
+	make    func(*pageView) (*Output, time.Time, error)
 	empty   string // is said for a table without rows
 	actions []action
 	each    []action // for the rows of tables that have the {column} that it names
@@ -83,9 +83,9 @@ type content struct {
 	Sections []*section
 }
 
-func (v *visit) subject(string) string { return v.query.Get("name") }
+func (v *pageView) subject(string) string { return v.query.Get("name") }
 
-func (v *visit) showPage(p *page) {
+func (v *pageView) showPage(p *page) {
 	f := frame{Title: p.Title, Under: p, Live: p.rights == nil} // tasks do not change, and a directory may take long to list
 	if p.rights != nil && v.denial(p.rights) != "" {
 		v.refuse(http.StatusForbidden, v.denial(p.rights))
@@ -98,7 +98,7 @@ func (v *visit) showPage(p *page) {
 		}
 		f.Title, f.Under, f.Detail = p.Title+" "+v.subject(""), pageAt(p.under), true
 	}
-	v.look()
+	v.loadState()
 	f.Actions = v.actions(p.actions, v.subject)
 	c := &content{Sections: make([]*section, len(p.panels))}
 	f.Filters, f.Filter = !f.Detail && len(p.panels) > 0, v.query.Get("q")
@@ -151,7 +151,7 @@ func pageAt(address string) *page {
 }
 
 // section returns nil for what the visitor may not see.
-func (v *visit) section(p *panel) *section {
+func (v *pageView) section(p *panel) *section {
 	s := &section{ID: strings.ReplaceAll(strings.ToLower(p.title), " ", "-"), Title: p.title, Actions: v.actions(p.actions, v.subject)}
 	source := p.make
 	if p.command != "" {
@@ -160,11 +160,11 @@ func (v *visit) section(p *panel) *section {
 			return nil
 		}
 		s.Command = call.words()
-		source = func(v *visit) (*Output, time.Time, error) { return v.read(call, p.every) }
+		source = func(v *pageView) (*Output, time.Time, error) { return v.read(call, p.every) }
 	}
 	out, at, err := source(v)
 	switch {
-	case err != nil && !v.led():
+	case err != nil && !v.hasLeader():
 		s.Parts = []part{{Empty: "This information is unavailable while the masters have no leader."}}
 	case errors.Is(err, errNoAnswer):
 		s.Parts = []part{{Empty: "Waiting for the cluster to respond."}}
@@ -172,7 +172,7 @@ func (v *visit) section(p *panel) *section {
 		f, _ := errors.AsType[*Failure](err)
 		s.Error, s.missing = err.Error(), f != nil && f.Missing
 	default:
-		if time.Since(at) > staleAfter || !v.led() && !at.After(v.knownAt.Add(fresh)) {
+		if time.Since(at) > staleAfter || !v.hasLeader() && !at.After(v.knownAt.Add(fresh)) {
 			s.Note = "This information may be out of date. Last updated: " + at.Format(time.DateTime) + "."
 		}
 		v.fill(s, p, out)
@@ -192,7 +192,7 @@ func (c Call) words() string {
 }
 
 // read runs a command for a page.
-func (v *visit) read(call Call, every time.Duration) (*Output, time.Time, error) {
+func (v *pageView) read(call Call, every time.Duration) (*Output, time.Time, error) {
 	if v.known == nil {
 		return nil, time.Time{}, errNoAnswer
 	}
@@ -208,7 +208,7 @@ func (v *visit) read(call Call, every time.Duration) (*Output, time.Time, error)
 	return recall(v, fmt.Sprintf("%s %q %q %t", call.Name, call.Args, call.Flags, call.SeesFiles), v.needsLeader(every), run)
 }
 
-func (v *visit) fill(s *section, p *panel, out *Output) {
+func (v *pageView) fill(s *section, p *panel, out *Output) {
 	tables := 0
 	for _, b := range out.blocks {
 		if b.table == nil {

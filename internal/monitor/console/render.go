@@ -126,8 +126,8 @@ type link struct {
 }
 
 // show answers with a template in its frame.
-func (v *visit) show(status int, name string, f frame) {
-	v.look()
+func (v *pageView) show(status int, name string, f frame) {
+	v.loadState()
 	f.Health, f.Problems = v.report.Health, health.Incidents(v.report.Problems)
 	if len(v.report.Problems) > 0 {
 		f.Severity = v.report.Problems[0].Severity
@@ -152,15 +152,15 @@ func (v *visit) show(status int, name string, f frame) {
 	v.render(v.w, v.r, status, name, f)
 }
 
-func (v *visit) refuse(status int, why string) {
+func (v *pageView) refuse(status int, why string) {
 	v.show(status, "refusal", frame{Title: capital(strings.ToLower(http.StatusText(status))), Body: why})
 }
 
 // showBanner serves the cluster's health to a page whose contents do not update, such as a form.
-func (v *visit) showBanner() { v.show(http.StatusOK, "banner", frame{Title: v.query.Get("title")}) }
+func (v *pageView) showBanner() { v.show(http.StatusOK, "banner", frame{Title: v.query.Get("title")}) }
 
 // with returns the address of this page with one parameter changed, or without it.
-func (v *visit) with(name, value string) string {
+func (v *pageView) with(name, value string) string {
 	q := v.r.URL.Query()
 	if q.Del(name); value != "" {
 		q.Set(name, value)
@@ -180,7 +180,7 @@ func theme(r *http.Request) string {
 	return "auto"
 }
 
-func (v *visit) setTheme() {
+func (v *pageView) setTheme() {
 	http.SetCookie(v.w, &http.Cookie{Name: themeCookie, Value: url.QueryEscape(v.r.PostFormValue("theme")), Path: "/", MaxAge: themeKept, SameSite: http.SameSiteLaxMode})
 	http.Redirect(v.w, v.r, within(v.r.PostFormValue("back")), http.StatusSeeOther)
 }

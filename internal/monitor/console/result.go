@@ -32,8 +32,8 @@ func (j *job) question() *Failure {
 	return questionOf(j.err)
 }
 
-// job returns the visitor's job that the address names, or refuses the visit and returns nil.
-func (v *visit) job() *job {
+// job returns the visitor's job that the address names, or refuses the request and returns nil.
+func (v *pageView) job() *job {
 	j := v.jobs.find(v.r.PathValue("id"), v.token(v.r))
 	if j == nil {
 		v.refuse(http.StatusNotFound, "This result has expired, or the command ran on another node. The Events page lists all changes.")
@@ -41,7 +41,7 @@ func (v *visit) job() *job {
 	return j
 }
 
-func (v *visit) showResult() {
+func (v *pageView) showResult() {
 	j := v.job()
 	if j == nil {
 		return
@@ -72,7 +72,7 @@ func (v *visit) showResult() {
 }
 
 // explainFailure adds the error of a finished job to its result. A request for consent becomes a question.
-func (v *visit) explainFailure(r *result, j *job) {
+func (v *pageView) explainFailure(r *result, j *job) {
 	q := j.question()
 	if q == nil {
 		if j.err != nil {
@@ -92,7 +92,7 @@ func (v *visit) explainFailure(r *result, j *job) {
 }
 
 // confirmed returns the call of a job that has a question, with the user's consent.
-func (v *visit) confirmed(j *job) Call {
+func (v *pageView) confirmed(j *job) Call {
 	call := j.call
 	call.Asks, call.By = false, v.actor(v.who, v.r)
 	call.Flags = maps.Clone(call.Flags)
@@ -103,7 +103,7 @@ func (v *visit) confirmed(j *job) Call {
 }
 
 // submitConfirmation runs exactly the call that has asked, so the consent cannot apply to other values.
-func (v *visit) submitConfirmation() {
+func (v *pageView) submitConfirmation() {
 	asked := v.job()
 	if asked == nil {
 		return

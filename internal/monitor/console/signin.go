@@ -97,19 +97,19 @@ func (c *Console) token(r *http.Request) string {
 	return ""
 }
 
-// visit is a request of somebody who has signed in.
-type visit struct {
+// pageView is a request of a user who has signed in.
+type pageView struct {
 	*Console
-	w      http.ResponseWriter
-	r      *http.Request
-	query  url.Values
-	who    access.Login
-	*sight // nil before look
+	w             http.ResponseWriter
+	r             *http.Request
+	query         url.Values
+	who           access.Login
+	*clusterState // nil before loadState
 
 	submission string // identifies the form that it has sent; see once
 }
 
-func (c *Console) signedIn(serve func(*visit)) http.Handler {
+func (c *Console) signedIn(serve func(*pageView)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who, ok := c.conf.Gate.Who(c.token(r))
 		if !ok && live(r) && !c.conf.Gate.Informed() { // an open page outwaits the start of its node
@@ -121,7 +121,7 @@ func (c *Console) signedIn(serve func(*visit)) http.Handler {
 			return
 		}
 		admit(r)
-		serve(&visit{Console: c, w: w, r: r, query: r.URL.Query(), who: who})
+		serve(&pageView{Console: c, w: w, r: r, query: r.URL.Query(), who: who})
 	})
 }
 
@@ -156,19 +156,19 @@ func within(path string) string {
 	return path
 }
 
-// door is the page at which one signs in.
-type door struct {
+// signInPage has the data of the sign-in page.
+type signInPage struct {
 	Theme, Back, Link, Name, Error string
 	Done                           bool // a successful change has ended the visitor's login
 }
 
 // showSignIn does not use a link up: programs for mail and chat fetch those that they see.
 func (c *Console) showSignIn(w http.ResponseWriter, r *http.Request) {
-	c.render(w, r, http.StatusOK, "door", door{Theme: theme(r), Back: within(r.FormValue("back")), Link: r.FormValue("link"), Done: r.FormValue("done") != ""})
+	c.render(w, r, http.StatusOK, "door", signInPage{Theme: theme(r), Back: within(r.FormValue("back")), Link: r.FormValue("link"), Done: r.FormValue("done") != ""})
 }
 
 func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
-	d := door{Theme: theme(r), Back: within(r.PostFormValue("back")), Name: strings.TrimSpace(r.PostFormValue("name"))}
+	d := signInPage{Theme: theme(r), Back: within(r.PostFormValue("back")), Name: strings.TrimSpace(r.PostFormValue("name"))}
 	var (
 		who   access.Login
 		token string
@@ -189,7 +189,7 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, d.Back, http.StatusSeeOther)
 }
 
-func (v *visit) signOut() {
+func (v *pageView) signOut() {
 	v.backupKeys.set(v.token(v.r), nil)
 	v.conf.Gate.SignOut(v.r.Context(), v.token(v.r))
 	http.SetCookie(v.w, v.cookie(v.r, "", -time.Second))

@@ -24,7 +24,7 @@ func submissionKey(r *http.Request, values url.Values, files map[string][]byte) 
 
 // once starts the job of a submission, or returns the job that the same submission has started before.
 // A browser shows only the response to the last click, so that response must have the first click's result.
-func (v *visit) once(submission string, start func() (*job, error)) (*job, error) {
+func (v *pageView) once(submission string, start func() (*job, error)) (*job, error) {
 	if submission == "" {
 		return start()
 	}

@@ -81,7 +81,7 @@ func meterOf(percent int) *meter {
 const longText = 18
 
 // grid filters and sorts a table as the URL says. By default the rows in the worst state come first.
-func (v *visit) grid(p *panel, id string, t *table.Table) *grid {
+func (v *pageView) grid(p *panel, id string, t *table.Table) *grid {
 	rows, order := v.filter(t.Rows), columnOrder(t)
 	if i := stateColumn(t); i >= 0 {
 		slices.SortStableFunc(rows, func(a, b []table.Cell) int { return cmp.Compare(b[i].Severity, a[i].Severity) })
@@ -135,7 +135,7 @@ func applying(actions []action, t *table.Table, cells []table.Cell) []action {
 }
 
 // filter returns a new slice of the rows that contain every word of the page's filter.
-func (v *visit) filter(rows [][]table.Cell) [][]table.Cell {
+func (v *pageView) filter(rows [][]table.Cell) [][]table.Cell {
 	rows = slices.Clone(rows)
 	for word := range strings.FieldsSeq(strings.ToLower(v.query.Get("q"))) {
 		rows = slices.DeleteFunc(rows, func(row []table.Cell) bool {

@@ -126,7 +126,7 @@ func TaskURL(name string, answers ...string) string {
 	return strings.TrimSuffix("/task/"+name+"?"+q.Encode(), "?")
 }
 
-func (v *visit) tasks() any {
+func (v *pageView) tasks() any {
 	return slices.DeleteFunc(v.conf.Commands.Tasks(), func(t *Task) bool { return t.Summary == "" })
 }
 
@@ -156,8 +156,8 @@ type taskInput struct {
 	Again        bool // the browser has dropped what was entered
 }
 
-// taskForm returns the form of the task in the address, or refuses the visit and returns nil.
-func (v *visit) taskForm(ctx context.Context, values url.Values, files map[string][]byte) *taskForm {
+// taskForm returns the form of the task in the address, or refuses the request and returns nil.
+func (v *pageView) taskForm(ctx context.Context, values url.Values, files map[string][]byte) *taskForm {
 	all := v.conf.Commands.Tasks()
 	i := slices.IndexFunc(all, func(t *Task) bool { return t.Name == v.r.PathValue("name") })
 	if i < 0 {
@@ -172,7 +172,7 @@ func (v *visit) taskForm(ctx context.Context, values url.Values, files map[strin
 	if values.Has("back") {
 		f.Back = within(values.Get("back"))
 	}
-	if v.look(); !v.led() {
+	if v.loadState(); !v.hasLeader() {
 		f.Error = "This task is unavailable while the masters have no leader."
 		return f
 	}
@@ -228,7 +228,7 @@ func (f *taskForm) retry() url.Values {
 }
 
 // presentTask shows the form, with the error of an attempt if there is one.
-func (v *visit) presentTask(f *taskForm, err error) {
+func (v *pageView) presentTask(f *taskForm, err error) {
 	status, wrong := http.StatusOK, &AnswerError{}
 	if v.r.Method == http.MethodPost {
 		status = http.StatusUnprocessableEntity
@@ -263,7 +263,7 @@ func (f *taskForm) layOut(wrong *AnswerError) {
 	}
 }
 
-func (v *visit) showTask() {
+func (v *pageView) showTask() {
 	ctx, cancel := context.WithTimeout(v.r.Context(), planTimeout)
 	defer cancel()
 	if f := v.taskForm(ctx, v.query, nil); f != nil {
@@ -271,7 +271,7 @@ func (v *visit) showTask() {
 	}
 }
 
-func (v *visit) submitTask() {
+func (v *pageView) submitTask() {
 	values, files, err := posted(v.r)
 	if err != nil {
 		v.refuse(http.StatusBadRequest, "Nothing was done: "+err.Error()+".")

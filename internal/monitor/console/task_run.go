@@ -26,7 +26,7 @@ type taskRun struct {
 }
 
 // startTask plans a task, and runs its steps as a job.
-func (v *visit) startTask(ctx context.Context, f *taskForm) (*job, error) {
+func (v *pageView) startTask(ctx context.Context, f *taskForm) (*job, error) {
 	if err := v.confirm(taskRights); err != nil {
 		return nil, fmt.Errorf("nothing was done: %w", err)
 	}
@@ -47,7 +47,7 @@ func (v *visit) startTask(ctx context.Context, f *taskForm) (*job, error) {
 }
 
 // prepareStep completes a call, checks that the visitor may run it, and returns its command line.
-func (v *visit) prepareStep(call *Call) (string, error) {
+func (v *pageView) prepareStep(call *Call) (string, error) {
 	call.By, call.SeesFiles = v.actor(v.who, v.r), v.seesFiles()
 	if names := call.Flags[keyFlag]; len(names) == 1 && names[0] == HeldKey {
 		key := v.backupKeys.get(v.token(v.r))
@@ -137,7 +137,7 @@ type stepResult struct {
 	Tone  tone
 }
 
-func (v *visit) stepResults(j *job) []stepResult {
+func (v *pageView) stepResults(j *job) []stepResult {
 	t, over := j.task, j.over()
 	finished, out := int(t.finished.Load()), make([]stepResult, len(t.Steps))
 	for i := range t.Steps {
@@ -173,7 +173,7 @@ type taskResult struct {
 	Links                  []link // the first is the likely next step
 }
 
-func (v *visit) showTaskResult(j *job) {
+func (v *pageView) showTaskResult(j *job) {
 	t, over := j.task, j.over()
 	r := &taskResult{State: "Running", Tone: "busy", Headline: "The task continues if you leave this page."}
 	switch {

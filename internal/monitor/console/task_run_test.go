@@ -57,7 +57,7 @@ func TestAFailedTaskRemovesOnlyWhatItHasCreated(t *testing.T) {
 			plan.Steps = append(plan.Steps, Step{Call: Call{Name: words[0], Args: words[1:], By: "alice"}})
 		}
 		commands := &undoCommands{fails: x.fails}
-		v := &visit{Console: &Console{conf: Config{Commands: commands, Logger: quiet}}}
+		v := &pageView{Console: &Console{conf: Config{Commands: commands, Logger: quiet}}}
 		j := &job{task: &taskRun{Plan: plan, texts: texts, outputs: make([]Output, len(texts))}, done: make(chan struct{})}
 		j.err = j.task.run(t.Context(), v.Console)
 		close(j.done)

@@ -67,7 +67,7 @@ func phrases(s string, commands *regexp.Regexp) (out []phrase) {
 }
 
 // advice has the commands of a problem's next step lead to their forms.
-func (v *visit) advice(next string) []phrase {
+func (v *pageView) advice(next string) []phrase {
 	out := phrases(ashlar.Escaped(next), inAdvice)
 	for i, p := range out {
 		command := strings.TrimSuffix(p.Command, " --wait") // the pages show the progress instead

@@ -59,7 +59,7 @@ func usageURL(q report.UsageQuery) string {
 }
 
 // usage makes the chart. Only administrators see directories and owners.
-func (v *visit) usage() any {
+func (v *pageView) usage() any {
 	q := report.UsageQuery{By: cmp.Or(report.UsageView(v.query.Get("by")), report.UsageByDirectory), Pool: v.query.Get("pool"), Limit: rowsFirst}
 	q.Volume, q.Path, _ = strings.Cut(v.query.Get("path"), ":")
 	if q.Path = path.Clean("/" + q.Path); v.query.Has("all") {
@@ -76,7 +76,7 @@ func (v *visit) usage() any {
 		return v.conf.Conn.Usage(ctx, q)
 	})
 	switch {
-	case !v.led():
+	case !v.hasLeader():
 		c.Empty = "This information is unavailable while the masters have no leader."
 	case errors.Is(err, errNoAnswer):
 		c.Empty = "Waiting for the cluster to respond."
@@ -89,7 +89,7 @@ func (v *visit) usage() any {
 }
 
 // maySee reports whether the visitor may see a report.
-func (v *visit) maySee(q report.UsageQuery) bool {
+func (v *pageView) maySee(q report.UsageQuery) bool {
 	if v.who.Role.Includes(access.Admin) {
 		return true
 	}
@@ -97,7 +97,7 @@ func (v *visit) maySee(q report.UsageQuery) bool {
 }
 
 // navigate adds the links to the other views and to the parent directories.
-func (c *usageChart) navigate(v *visit, q report.UsageQuery) {
+func (c *usageChart) navigate(v *pageView, q report.UsageQuery) {
 	for _, tab := range usageTabs {
 		to := report.UsageQuery{By: tab.by, Volume: q.Volume, Pool: q.Pool}
 		if tab.by == report.UsageByImage || !v.maySee(to) {
@@ -129,7 +129,7 @@ func (c *usageChart) navigate(v *visit, q report.UsageQuery) {
 	c.Trail[len(c.Trail)-1].Current = true
 }
 
-func (c *usageChart) fill(v *visit, q report.UsageQuery, u *report.Usage) {
+func (c *usageChart) fill(v *pageView, q report.UsageQuery, u *report.Usage) {
 	c.Notes, c.Warnings = append(usage.Legend(u.By), usage.Age(u)), usage.Warnings(u)
 	if len(u.Entries) == 0 {
 		c.Empty = "Nothing here used space at the time of the measurement."

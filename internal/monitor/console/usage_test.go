@@ -33,7 +33,7 @@ func TestOnlyAdministratorsDrillDownIntoDirectories(t *testing.T) {
 	c := New(t.Context(), Config{Conn: (*admin.Conn)(adminconn.New(usageRoute{}, adminconn.Options{})), Logger: quiet})
 	open := func(role access.Role, address string) *usageChart {
 		r := httptest.NewRequest("GET", address, nil)
-		return (&visit{Console: c, r: r, query: r.URL.Query(), who: access.Login{Role: role}, sight: &sight{}}).usage().(*usageChart)
+		return (&pageView{Console: c, r: r, query: r.URL.Query(), who: access.Login{Role: role}, clusterState: &clusterState{}}).usage().(*usageChart)
 	}
 	volume := open(access.Admin, "/usage").Rows[0].URL
 	inner := open(access.Admin, open(access.Admin, volume).Rows[0].URL)

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// leaderPatience is how long a leader is waited for, through an election; noLeaderPatience
+	// leaderTimeout is how long a page waits for a leader, through an election. noLeaderTimeout applies
 	// if there was none a moment ago.
-	leaderPatience   = 2 * time.Second
-	noLeaderPatience = 500 * time.Millisecond
+	leaderTimeout   = 2 * time.Second
+	noLeaderTimeout = 500 * time.Millisecond
 	// fresh is the age of what is as good as new, and staleAfter from when on its age is told.
 	fresh      = 200 * time.Millisecond
 	staleAfter = 15 * time.Second
@@ -28,42 +28,42 @@ const (
 	liveWait = 150 * time.Millisecond
 )
 
-// sight is the state of the cluster at one time.
-type sight struct {
+// clusterState is the state of the cluster at one time.
+type clusterState struct {
 	report *health.Report
 	// known is the last report that a leader gave, nil if none did.
 	known   *health.Report
 	knownAt time.Time
 }
 
-func (s *sight) led() bool { return s.known == s.report }
+func (s *clusterState) hasLeader() bool { return s.known == s.report }
 
-// look gives a visit its sight.
-func (v *visit) look() {
-	if v.sight != nil {
+// loadState reads the state of the cluster, once for each page.
+func (v *pageView) loadState() {
+	if v.clusterState != nil {
 		return
 	}
 	var err error
-	if v.sight, _, err = recall(v, "report", need{fresh, 2 * answerTimeout}, v.see); err != nil {
-		v.sight = &sight{report: &health.Report{Status: &wire.Status{Health: "unknown", Problems: []wire.Risk{{
+	if v.clusterState, _, err = recall(v, "report", need{fresh, 2 * answerTimeout}, v.readState); err != nil {
+		v.clusterState = &clusterState{report: &health.Report{Status: &wire.Status{Health: "unknown", Problems: []wire.Risk{{
 			Severity: "unavailable", Kind: wire.RiskOther, What: fmt.Sprintf("%s cannot query the masters: %v", v.conf.Node.Name, err), Next: "try the console of another node",
 		}}}}}
 	}
 	if !v.seesFiles() {
-		v.sight = v.withoutFileNames()
+		v.clusterState = v.withoutFileNames()
 	}
 }
 
-func (c *Console) see(ctx context.Context) (*sight, error) {
-	last, patience := c.last.Load(), leaderPatience
-	if last != nil && !last.led() && !leaderNamed(last.report) {
-		patience = noLeaderPatience
+func (c *Console) readState(ctx context.Context) (*clusterState, error) {
+	last, timeout := c.last.Load(), leaderTimeout
+	if last != nil && !last.hasLeader() && !leaderNamed(last.report) {
+		timeout = noLeaderTimeout
 	}
-	r, err := health.Look(ctx, c.conf.Conn, patience)
+	r, err := health.Look(ctx, c.conf.Conn, timeout)
 	if err != nil {
 		return nil, err
 	}
-	s := &sight{report: r}
+	s := &clusterState{report: r}
 	if r.Leaderless == nil {
 		s.known, s.knownAt = r, time.Now()
 	} else if last != nil {
@@ -79,7 +79,7 @@ func leaderNamed(r *health.Report) bool {
 }
 
 // needs says what will do for a part of a page that an open page asks for every so often.
-func (v *visit) needs(every time.Duration) need {
+func (v *pageView) needs(every time.Duration) need {
 	if live(v.r) {
 		return need{every, liveWait}
 	}
@@ -87,15 +87,15 @@ func (v *visit) needs(every time.Duration) need {
 }
 
 // needsLeader is needs for what only a leader knows.
-func (v *visit) needsLeader(every time.Duration) need {
-	if !v.led() {
+func (v *pageView) needsLeader(every time.Duration) need {
+	if !v.hasLeader() {
 		return need{}
 	}
 	return v.needs(every)
 }
 
 // peers returns all nodes, or the one with a name. Without a leader, this one and the masters are known.
-func (v *visit) peers(name string) []activity.Peer {
+func (v *pageView) peers(name string) []activity.Peer {
 	all := activity.Peers(v.report.Status, v.report.Gateways)
 	if !slices.ContainsFunc(all, func(p activity.Peer) bool { return p.Name == v.conf.Node.Name }) {
 		all = append(all, v.conf.Node)
@@ -103,7 +103,7 @@ func (v *visit) peers(name string) []activity.Peer {
 	return slices.DeleteFunc(all, func(p activity.Peer) bool { return name != "" && p.Name != name })
 }
 
-func (v *visit) activity() (*activity.Live, time.Time, error) {
+func (v *pageView) activity() (*activity.Live, time.Time, error) {
 	return recall(v, "activity", v.needs(2*time.Second), func(ctx context.Context) (*activity.Live, error) {
 		return activity.Now(ctx, plumbing.Wire(v.conf.Conn), v.peers("")), nil
 	})
@@ -119,7 +119,7 @@ type eventTail struct {
 }
 
 // latestEvents returns them as the visitor may see them, the newest first.
-func (v *visit) latestEvents() ([]admin.Event, time.Time, error) {
+func (v *pageView) latestEvents() ([]admin.Event, time.Time, error) {
 	events, at, err := v.sharedEvents()
 	if !v.seesFiles() {
 		events = slices.Clone(events)
@@ -130,7 +130,7 @@ func (v *visit) latestEvents() ([]admin.Event, time.Time, error) {
 	return events, at, err
 }
 
-func (v *visit) sharedEvents() ([]admin.Event, time.Time, error) {
+func (v *pageView) sharedEvents() ([]admin.Event, time.Time, error) {
 	return recall(v, "events", v.needsLeader(time.Second), func(ctx context.Context) ([]admin.Event, error) {
 		v.eventsMu.Lock()
 		defer v.eventsMu.Unlock()
