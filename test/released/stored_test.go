@@ -16,6 +16,16 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
+// superseded are the stored clusters whose release has a later one. The flag -short skips them.
+var superseded = []string{
+	"75950944",                         // 0.6.0
+	"2e810e72",                         // 0.10.0
+	"9fe2c60a", "addb3d48", "a303b5b9", // 0.12.0
+	"25c12f1d",                                     // 0.13.0
+	"98b44956", "fb3df403", "1d0c2841", "47652359", // 0.14.0
+	"86fac372", // 0.16.0
+}
+
 // TestWhatWasStoredOpensWhole opens a copy of the directories that released commits have
 // left, killed in the middle of writes, and compares everything in them with what those
 // commits showed themselves.
@@ -27,7 +37,11 @@ func TestWhatWasStoredOpensWhole(t *testing.T) {
 		t.Fatalf("found no stored cluster: %v", err)
 	}
 	for _, archive := range archives {
-		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
+		commit := filepath.Base(filepath.Dir(archive))
+		if testing.Short() && slices.Contains(superseded, commit) {
+			continue
+		}
+		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			if harness.IsolateTest(t) { // The clusters may use the same ports.
 				opens(t, archive)

@@ -74,8 +74,10 @@ func TestUpgradeNodeByNodeLosesNothing(t *testing.T) {
 	clients.stopAndVerify(present)
 }
 
-// TestUnsupportedClientIsToldWhatToInstall needs a second old binary, so it has a stage of its own.
 func TestUnsupportedClientIsToldWhatToInstall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test builds a second old binary")
+	}
 	t.Parallel()
 	old, present := startRelease(t, unsupported)
 	if old == nil {

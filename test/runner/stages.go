@@ -41,9 +41,6 @@ const csiTests = "^TestCSI"
 // kubeletTest is the test of package kubernetes that has real nodes.
 const kubeletTest = "^TestKubelet$"
 
-// unsupportedClientTest is the test of package released that builds a second old binary.
-const unsupportedClientTest = "^TestUnsupportedClientIsToldWhatToInstall$"
-
 // quickStages are the stages of `make test`.
 var quickStages = []stage{
 	{
@@ -66,8 +63,8 @@ var ciStages = []stage{
 		flags: "-from=61023 -runs=8 -shorten=false", // Together these seeds draw every feature, and all faults but one.
 	},
 	{
-		name: "released", subject: "the stored clusters of all releases, and the upgrade from the latest release", budget: 7 * time.Minute,
-		packages: "./test/released", flags: integration + " -parallel=4 -skip=" + unsupportedClientTest, setup: systemPackages,
+		name: "released", subject: "a stored cluster of each release, and the upgrade from the latest release", budget: 7 * time.Minute,
+		packages: "./test/released", flags: integration + " -short -parallel=4", setup: systemPackages,
 	},
 	{
 		name: "commands", subject: "the command scripts that need a cluster", budget: 4 * time.Minute,
@@ -97,8 +94,8 @@ var fullStages = []stage{
 		packages: "./test/integration/trust", flags: integration, setup: systemPackages,
 	},
 	{
-		name: "unsupported-client", subject: "the refusal of a client that is older than the latest release", budget: 4 * time.Minute,
-		packages: "./test/released", flags: integration + " -run=" + unsupportedClientTest, setup: systemPackages,
+		name: "released-all", subject: "all stored clusters, the upgrade, and the refusal of an unsupported client", budget: 12 * time.Minute,
+		packages: "./test/released", flags: integration + " -parallel=4", setup: systemPackages,
 	},
 	{
 		name: "damage", subject: "damage to each structure of each kind of file on one node", budget: 3 * time.Minute,
