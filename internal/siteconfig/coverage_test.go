@@ -85,7 +85,7 @@ func TestEveryOptionOfAWorkflowIsASetting(t *testing.T) {
 		{admin.VolumeChange{}, schema.Volume{}, "Policy Rename"},
 		{admin.ScrubSettings{}, schema.Scrub{}, "Off"},
 		{admin.MetadataBackupSettings{}, metadataBackup{}, "Force"},
-		{admin.KeyOptions{}, key{}, ""},
+		{admin.KeyOptions{}, schema.ClientKey{}, ""},
 		{client.CreateImage{}, image{}, ""},
 		{client.Limits{}, schema.Quota{}, ""},
 		{client.Limits{}, ownerQuota{}, ""},

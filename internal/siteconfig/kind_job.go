@@ -10,35 +10,33 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 )
 
-var scheduleKind = &kind[admin.Schedule]{
-	kindInfo: kindInfo{
-		name: "schedule", stage: Jobs,
-		required: []string{"name", "every", "keep"}, fixed: []string{"volume", "path", "image"},
-	},
-	nameOf: func(s *admin.Schedule) string { return s.Name },
-	read: func(ctx context.Context, c *cluster) ([]admin.Schedule, error) {
+var scheduleKind = &kind[schema.Schedule]{
+	kindInfo: kindInfo{name: "schedule", stage: Jobs},
+	nameOf:   func(s *schema.Schedule) string { return s.Name },
+	read: func(ctx context.Context, c *cluster) ([]schema.Schedule, error) {
 		all, _, err := admin.ReadSchedules(ctx, c.docs)
-		return all, err
+		return convert(all, func(s *admin.Schedule) schema.Schedule { return schema.Schedule{Schedule: *s} }), err
 	},
-	clean: func(_ context.Context, _ *review, want, _ *admin.Schedule) error {
-		return client.CheckSchedule(want, nil)
+	clean: func(_ context.Context, _ *review, want, _ *schema.Schedule) error {
+		return client.CheckSchedule(&want.Schedule, nil)
 	},
 	check: checkSchedule,
-	put: func(ctx context.Context, c *cluster, want, have *admin.Schedule) error {
-		_, err := c.client.AddSchedule(ctx, *want, have != nil)
+	put: func(ctx context.Context, c *cluster, want, have *schema.Schedule) error {
+		_, err := c.client.AddSchedule(ctx, want.Schedule, have != nil)
 		return err
 	},
 }
 
-func checkSchedule(ctx context.Context, r *review, want, have *admin.Schedule) (err error) {
+func checkSchedule(ctx context.Context, r *review, want, have *schema.Schedule) (err error) {
 	if r.schedules == nil {
 		if r.schedules, _, err = admin.ReadSchedules(ctx, r.live.docs); err != nil {
 			return err
 		}
 	}
-	if err := client.CheckSchedule(want, r.schedules); err != nil {
+	if err := client.CheckSchedule(&want.Schedule, r.schedules); err != nil {
 		return err
 	}
 	if want.Image != "" {
@@ -50,7 +48,7 @@ func checkSchedule(ctx context.Context, r *review, want, have *admin.Schedule) (
 		err = r.risky("the new retention deletes snapshots sooner")
 	}
 	if err == nil {
-		r.schedules = append(slices.DeleteFunc(r.schedules, func(s admin.Schedule) bool { return s.Name == want.Name }), *want)
+		r.schedules = append(slices.DeleteFunc(r.schedules, func(s admin.Schedule) bool { return s.Name == want.Name }), want.Schedule)
 	}
 	return err
 }
@@ -73,20 +71,11 @@ func (r *review) needPath(ctx context.Context, volume, name string) error {
 	return r.needDirectory(ctx, volume, name)
 }
 
-type backupJob struct {
-	job.Settings
-	SecretKey string `json:"secret_key"`
-}
-
-var jobKind = &kind[backupJob]{
-	kindInfo: kindInfo{
-		name: "backup_job", stage: Jobs,
-		required: []string{"name", "location", "public_keys", "every", "keep"}, kept: []string{"verify_every", "verify_parts"},
-		secrets: []string{"secret_key"}, fixed: []string{"volume", "image", "site", "location"},
-	},
-	nameOf: func(j *backupJob) string { return j.Name },
-	read:   readJobs,
-	clean: func(ctx context.Context, r *review, want, have *backupJob) error {
+var jobKind = &kind[schema.Job]{
+	kindInfo: kindInfo{name: "backup_job", stage: Jobs},
+	nameOf:   func(j *schema.Job) string { return j.Name },
+	read:     readJobs,
+	clean: func(ctx context.Context, r *review, want, have *schema.Job) error {
 		if want.Image != "" {
 			want.Image = admin.FullSource(want.Image)
 		}
@@ -99,7 +88,7 @@ var jobKind = &kind[backupJob]{
 		return want.Normalize()
 	},
 	check: checkJob,
-	put: func(ctx context.Context, c *cluster, want, have *backupJob) (err error) {
+	put: func(ctx context.Context, c *cluster, want, have *schema.Job) (err error) {
 		if have == nil {
 			return addJob(ctx, c, want)
 		}
@@ -111,7 +100,7 @@ var jobKind = &kind[backupJob]{
 	},
 }
 
-func addJob(ctx context.Context, c *cluster, want *backupJob) error {
+func addJob(ctx context.Context, c *cluster, want *schema.Job) error {
 	j, err := job.Add(ctx, c.client, want.Settings, want.SecretKey)
 	if err != nil {
 		return err
@@ -123,7 +112,7 @@ func addJob(ctx context.Context, c *cluster, want *backupJob) error {
 	return err
 }
 
-func readJobs(ctx context.Context, c *cluster) (all []backupJob, _ error) {
+func readJobs(ctx context.Context, c *cluster) (all []schema.Job, _ error) {
 	listed, err := job.List(ctx, c.docs, time.Now())
 	if err != nil {
 		return nil, err
@@ -139,13 +128,13 @@ func readJobs(ctx context.Context, c *cluster) (all []backupJob, _ error) {
 		}
 		secretKey, err := j.SecretKey(c.secret)
 		if c.warnOfSecret(err); !j.Removing {
-			all = append(all, backupJob{j.Settings, secretKey})
+			all = append(all, schema.Job{Settings: j.Settings, SecretKey: secretKey})
 		}
 	}
 	return all, nil
 }
 
-func checkJob(ctx context.Context, r *review, want, have *backupJob) (err error) {
+func checkJob(ctx context.Context, r *review, want, have *schema.Job) (err error) {
 	switch {
 	case want.IsS3() && want.SecretKey == "":
 		return missingSecret("secret_key")

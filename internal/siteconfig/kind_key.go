@@ -15,80 +15,56 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/report"
 )
 
-// key has the rights of a client key.
-type key struct {
-	Name       string         `json:"name"`
-	Admin      bool           `json:"admin"`
-	Provision  bool           `json:"provision"`
-	AllVolumes bool           `json:"all_volumes"`
-	Volumes    []string       `json:"volumes"`
-	Images     []string       `json:"images"`
-	ReadOnly   bool           `json:"read_only"`
-	Squash     bool           `json:"squash"`
-	Encrypt    bool           `json:"encrypt"`
-	From       []netip.Prefix `json:"from"`
-	Owner      string         `json:"owner"`
-	Expires    time.Time      `json:"expires"`
-	// ID tells the key from others with its name. It lets a successor of the cluster accept the existing client file.
-	ID string `json:"id"`
-}
-
-func (k *key) options() *admin.KeyOptions {
-	return &admin.KeyOptions{
-		Admin: k.Admin, Provision: k.Provision, ReadOnly: k.ReadOnly, Squash: k.Squash, Encrypt: k.Encrypt,
-		AllVolumes: k.AllVolumes, Volumes: k.Volumes, Images: k.Images, From: k.From, Owner: k.Owner, Expires: k.Expires,
-	}
-}
-
 func isNodeKey(k *admin.Key) bool { return strings.HasPrefix(k.Name, "node:") }
 
-func (k *key) normalize() {
+func normalizeKey(k *schema.ClientKey) {
 	k.Volumes, k.Images = slices.Compact(slices.Sorted(slices.Values(k.Volumes))), slices.Compact(slices.Sorted(slices.Values(k.Images)))
 	k.From = convert(k.From, func(p *netip.Prefix) netip.Prefix { return p.Masked() })
 	k.AllVolumes, k.Expires = k.AllVolumes && !k.Admin, k.Expires.UTC()
 }
 
-func (c *cluster) keyFile(k *key) string { return filepath.Join(c.keyDir, k.Name+".toml") }
+func (c *cluster) keyFile(k *schema.ClientKey) string { return filepath.Join(c.keyDir, k.Name+".toml") }
 
-var keyKind = &kind[key]{
-	kindInfo: kindInfo{name: "key", stage: Services, required: []string{"name"}, kept: []string{"id", "owner"}},
-	nameOf:   func(k *key) string { return k.Name },
+var keyKind = &kind[schema.ClientKey]{
+	kindInfo: kindInfo{name: "key", stage: Services},
+	nameOf:   func(k *schema.ClientKey) string { return k.Name },
 	read:     readKeys,
-	clean: func(ctx context.Context, r *review, want, have *key) error {
+	clean: func(ctx context.Context, r *review, want, have *schema.ClientKey) error {
 		if err := r.skipEndedKey(ctx, want.ID, want.Expires, have != nil); err != nil {
 			return err
 		}
-		if want.normalize(); have != nil { // an earlier run may have given the key a new client file
+		if normalizeKey(want); have != nil { // an earlier run may have given the key a new client file
 			want.ID = have.ID
 		}
 		if !want.Admin && !want.AllVolumes && len(want.Volumes)+len(want.Images) == 0 {
 			return errors.New("a key needs a scope; add volumes, images, all_volumes = true or admin = true")
 		}
-		return want.options().Check(want.Name)
+		return want.Options().Check(want.Name)
 	},
 	check: checkKey,
-	put: func(ctx context.Context, c *cluster, want, have *key) error {
+	put: func(ctx context.Context, c *cluster, want, have *schema.ClientKey) error {
 		if have != nil {
 			return c.conn.SetKeyDetails(ctx, have.ID, want.Owner, want.Expires)
 		}
 		if want.ID != "" {
-			return c.conn.ImportKey(ctx, want.Name, want.ID, *want.options())
+			return c.conn.ImportKey(ctx, want.Name, want.ID, *want.Options())
 		}
 		return createKey(ctx, c, want)
 	},
 }
 
-func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
+func readKeys(ctx context.Context, c *cluster) (all []schema.ClientKey, _ error) {
 	keys, err := c.conn.Keys(ctx)
 	for _, listed := range keys {
 		if !listed.Revoked.IsZero() || isNodeKey(&listed) {
 			continue
 		}
-		k := key{Name: listed.Name, ID: listed.ID, Admin: listed.Admin, Provision: listed.Provision, ReadOnly: listed.ReadOnly, Squash: listed.Squash, Encrypt: listed.Encrypt, From: listed.From}
+		k := schema.ClientKey{Name: listed.Name, ID: listed.ID, Admin: listed.Admin, Provision: listed.Provision, ReadOnly: listed.ReadOnly, Squash: listed.Squash, Encrypt: listed.Encrypt, From: listed.From}
 		k.AllVolumes, k.Owner, k.Expires = len(listed.Volumes) == 0, listed.Owner, listed.Expires
 		for _, name := range listed.Volumes {
 			if pool, ok := strings.CutPrefix(name, "images:"); ok {
@@ -97,7 +73,7 @@ func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
 				k.Volumes = append(k.Volumes, name)
 			}
 		}
-		switch k.normalize(); {
+		switch normalizeKey(&k); {
 		case len(listed.Volumes) > 0 && len(k.Volumes)+len(k.Images) == 0:
 			c.warnf("key %s is left out, because all its volumes were deleted", k.Name)
 		case len(all) > 0 && all[len(all)-1].Name == k.Name: // possible after a metadata restore
@@ -109,7 +85,7 @@ func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
 	return all, err
 }
 
-func checkKey(ctx context.Context, r *review, want, have *key) error {
+func checkKey(ctx context.Context, r *review, want, have *schema.ClientKey) error {
 	if have != nil {
 		return checkKeyChange(r, want, have)
 	}
@@ -153,7 +129,7 @@ func checkKey(ctx context.Context, r *review, want, have *key) error {
 	return nil
 }
 
-func checkKeyChange(r *review, want, have *key) error {
+func checkKeyChange(r *review, want, have *schema.ClientKey) error {
 	switch {
 	case slices.ContainsFunc(r.change.Settings, func(d Difference) bool { return d.Key != "owner" && d.Key != "expires" }):
 		return errors.New("the rights of a key cannot be changed; choose another name, or replace the key with `ashlar key revoke` and `ashlar key create`")
@@ -167,7 +143,7 @@ func checkKeyChange(r *review, want, have *key) error {
 
 // claimKeyID removes the ID of a key whose client file cannot work in this cluster. That is the case if the
 // cluster has no predecessor, or already knows the ID.
-func (r *review) claimKeyID(ctx context.Context, k *key) error {
+func (r *review) claimKeyID(ctx context.Context, k *schema.ClientKey) error {
 	if k.ID == "" {
 		return nil
 	}
@@ -199,7 +175,7 @@ func (r *review) claimKeyID(ctx context.Context, k *key) error {
 var keyIDPattern = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
 // createKey creates the file first, so that it rarely has to revoke a key that it cannot save.
-func createKey(ctx context.Context, c *cluster, want *key) error {
+func createKey(ctx context.Context, c *cluster, want *schema.ClientKey) error {
 	if err := os.MkdirAll(c.keyDir, 0o700); err != nil {
 		return err
 	}
@@ -207,7 +183,7 @@ func createKey(ctx context.Context, c *cluster, want *key) error {
 	if err != nil {
 		return err
 	}
-	created, text, err := c.conn.CreateKey(ctx, want.Name, *want.options())
+	created, text, err := c.conn.CreateKey(ctx, want.Name, *want.Options())
 	if err != nil {
 		return errors.Join(err, f.Close(), os.Remove(f.Name()))
 	}

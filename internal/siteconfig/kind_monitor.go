@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
@@ -74,10 +75,7 @@ var consoleUserKind = &kind[consoleUser]{
 }
 
 var alertsKind = &kind[alert.Settings]{
-	kindInfo: kindInfo{
-		name: "alerts", stage: Services,
-		kept: []string{"after", "warn_after", "leaderless_after", "repeat", "flapping"}, rehearsed: true,
-	},
+	kindInfo: kindInfo{name: "alerts", stage: Services, rehearsed: true},
 	read: func(ctx context.Context, c *cluster) ([]alert.Settings, error) {
 		conf, err := alert.ReadConfig(ctx, c.docs)
 		if err != nil {
@@ -94,18 +92,10 @@ var alertsKind = &kind[alert.Settings]{
 	},
 }
 
-type receiver struct {
-	alert.Receiver
-	alert.Credentials
-}
-
-var receiverKind = &kind[receiver]{
-	kindInfo: kindInfo{
-		name: "alert_receiver", stage: Services,
-		required: []string{"name", "kind"}, kept: []string{"server"}, secrets: []string{"url", "password"}, fixed: []string{"kind"}, rehearsed: true,
-	},
-	nameOf: func(r *receiver) string { return r.Name },
-	read: func(ctx context.Context, c *cluster) ([]receiver, error) {
+var receiverKind = &kind[schema.AlertReceiver]{
+	kindInfo: kindInfo{name: "alert_receiver", stage: Services, rehearsed: true},
+	nameOf:   func(r *schema.AlertReceiver) string { return r.Name },
+	read: func(ctx context.Context, c *cluster) ([]schema.AlertReceiver, error) {
 		conf, err := alert.ReadConfig(ctx, c.docs)
 		if err != nil {
 			return nil, err
@@ -113,14 +103,14 @@ var receiverKind = &kind[receiver]{
 		if err := conf.LoadBundles(ctx, c.docs); err != nil {
 			return nil, err
 		}
-		return convert(conf.Receivers, func(r *alert.Receiver) receiver {
+		return convert(conf.Receivers, func(r *alert.Receiver) schema.AlertReceiver {
 			credentials, err := r.Unseal(c.secret)
 			c.warnOfSecret(err)
-			return receiver{*r, credentials}
+			return schema.AlertReceiver{Receiver: *r, Credentials: credentials}
 		}), nil
 	},
 	clean: cleanReceiver,
-	put: func(ctx context.Context, c *cluster, want, _ *receiver) error {
+	put: func(ctx context.Context, c *cluster, want, _ *schema.AlertReceiver) error {
 		conf, err := alert.ReadConfig(ctx, c.docs)
 		if err != nil {
 			return err
@@ -129,7 +119,7 @@ var receiverKind = &kind[receiver]{
 	},
 }
 
-func cleanReceiver(_ context.Context, r *review, want, have *receiver) error {
+func cleanReceiver(_ context.Context, r *review, want, have *schema.AlertReceiver) error {
 	switch {
 	case (want.Kind == alert.Webhook || want.Kind == alert.Heartbeat) && want.URL == "":
 		return missingSecret("url")

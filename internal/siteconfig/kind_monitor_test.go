@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 )
 
 func TestStoredAlertCredentialsAreKeptOnlyForTheSameServerAndCA(t *testing.T) {
@@ -18,25 +19,25 @@ func TestStoredAlertCredentialsAreKeptOnlyForTheSameServerAndCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	ca := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-	mail := receiver{
-		alert.Receiver{Name: "a", Kind: alert.Mail, Server: "example.com:587", TLS: alert.StartTLS, To: []string{"a@example.com"}, User: "a", Authorities: ca},
-		alert.Credentials{Password: "password"},
+	mail := schema.AlertReceiver{
+		Receiver:    alert.Receiver{Name: "a", Kind: alert.Mail, Server: "example.com:587", TLS: alert.StartTLS, To: []string{"a@example.com"}, User: "a", Authorities: ca},
+		Credentials: alert.Credentials{Password: "password"},
 	}
-	hook := receiver{
-		alert.Receiver{Name: "a", Kind: alert.Webhook, Server: "https://example.com"},
-		alert.Credentials{URL: "https://example.com/secret", Password: "token"},
+	hook := schema.AlertReceiver{
+		Receiver:    alert.Receiver{Name: "a", Kind: alert.Webhook, Server: "https://example.com"},
+		Credentials: alert.Credentials{URL: "https://example.com/secret", Password: "token"},
 	}
 	for _, c := range []struct {
 		name   string
-		have   receiver
-		change func(*receiver)
+		have   schema.AlertReceiver
+		change func(*schema.AlertReceiver)
 		needs  []string
 	}{
-		{"the same CA", mail, func(r *receiver) { r.Authorities, r.Critical = "comment\n"+ca, true }, nil},
-		{"another server", mail, func(r *receiver) { r.Server = "example.org:587" }, []string{"password"}},
-		{"another TLS mode", mail, func(r *receiver) { r.TLS = alert.ImplicitTLS }, []string{"password"}},
-		{"the system's CAs", mail, func(r *receiver) { r.Authorities = "" }, []string{"password"}},
-		{"another CA", hook, func(r *receiver) { r.Authorities = ca }, []string{"url", "password"}},
+		{"the same CA", mail, func(r *schema.AlertReceiver) { r.Authorities, r.Critical = "comment\n"+ca, true }, nil},
+		{"another server", mail, func(r *schema.AlertReceiver) { r.Server = "example.org:587" }, []string{"password"}},
+		{"another TLS mode", mail, func(r *schema.AlertReceiver) { r.TLS = alert.ImplicitTLS }, []string{"password"}},
+		{"the system's CAs", mail, func(r *schema.AlertReceiver) { r.Authorities = "" }, []string{"password"}},
+		{"another CA", hook, func(r *schema.AlertReceiver) { r.Authorities = ca }, []string{"url", "password"}},
 	} {
 		r := &review{planner: &planner{live: &cluster{secret: []byte("a secret of at least some length")}}, raw: rawItem{}}
 		clean := func() error {

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/cors"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/lifecycle"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -222,27 +223,18 @@ func putBucket(ctx context.Context, c *cluster, want, have *bucket) error {
 	return err
 }
 
-type s3Key struct {
-	admin.S3Key
-	SecretKey string `json:"secret_key"`
-}
-
-var s3KeyKind = &kind[s3Key]{
-	kindInfo: kindInfo{
-		name: "s3_key", stage: Services,
-		required: []string{"name", "access_key"}, secrets: []string{"secret_key"}, fixed: []string{"access_key", "secret_key"},
-		kept: []string{"data_only", "owner"},
-	},
-	nameOf: func(k *s3Key) string { return k.Name },
-	read:   readS3Keys,
-	clean: func(ctx context.Context, r *review, want, have *s3Key) error {
+var s3KeyKind = &kind[schema.S3Key]{
+	kindInfo: kindInfo{name: "s3_key", stage: Services},
+	nameOf:   func(k *schema.S3Key) string { return k.Name },
+	read:     readS3Keys,
+	clean: func(ctx context.Context, r *review, want, have *schema.S3Key) error {
 		if have != nil {
 			want.ReusesName = have.ReusesName
 		}
 		return cmp.Or(want.Check(), r.skipEndedKey(ctx, want.AccessKey, want.Expires, have != nil))
 	},
 	check: checkS3Key,
-	put: func(ctx context.Context, c *cluster, want, have *s3Key) error {
+	put: func(ctx context.Context, c *cluster, want, have *schema.S3Key) error {
 		if have == nil {
 			return c.createS3Key(ctx, want)
 		}
@@ -255,7 +247,7 @@ var s3KeyKind = &kind[s3Key]{
 	},
 }
 
-func (c *cluster) createS3Key(ctx context.Context, k *s3Key) error {
+func (c *cluster) createS3Key(ctx context.Context, k *schema.S3Key) error {
 	if c.s3Keys == nil {
 		creator, err := c.conn.S3KeyCreator(ctx)
 		if err != nil {
@@ -278,7 +270,7 @@ func keepKeyBindings(r *review, want, have *bucket) {
 	}
 }
 
-func readS3Keys(ctx context.Context, c *cluster) (all []s3Key, _ error) {
+func readS3Keys(ctx context.Context, c *cluster) (all []schema.S3Key, _ error) {
 	buckets, _, err := admin.ReadBuckets(ctx, c.docs)
 	if err != nil {
 		return nil, err
@@ -300,12 +292,12 @@ func readS3Keys(ctx context.Context, c *cluster) (all []s3Key, _ error) {
 		}
 		secret, err := k.Secret(c.secret)
 		c.warnOfSecret(err)
-		all = append(all, s3Key{k, secret})
+		all = append(all, schema.S3Key{S3Key: k, SecretKey: secret})
 	}
 	return all, err
 }
 
-func checkS3Key(ctx context.Context, r *review, want, have *s3Key) (err error) {
+func checkS3Key(ctx context.Context, r *review, want, have *schema.S3Key) (err error) {
 	for _, entry := range want.Buckets {
 		if name, _, _ := strings.Cut(entry, "/"); entry != admin.AllBuckets {
 			_, err := admin.ReadBucket(ctx, r.live.docs, name)
@@ -341,7 +333,7 @@ func checkS3Key(ctx context.Context, r *review, want, have *s3Key) (err error) {
 }
 
 // claimKey fails if another key has the name or the access key of a new S3 key.
-func (r *review) claimKey(ctx context.Context, k *s3Key) error {
+func (r *review) claimKey(ctx context.Context, k *schema.S3Key) error {
 	if r.keyNames == nil {
 		s3Keys, _, err := admin.ReadS3Keys(ctx, r.live.docs)
 		if err != nil {

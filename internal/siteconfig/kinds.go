@@ -26,15 +26,11 @@ var kinds = []section{
 
 // stateFields lists the keys that are [field.State] in the types without a table.
 var stateFields = map[reflect.Type][]string{
-	reflect.TypeFor[admin.Portal]():   {"made"},
-	reflect.TypeFor[admin.Schedule](): {"id", "changed", "last", "kept", "error", "failing_since", "image_uuid"},
-	reflect.TypeFor[receiver]():       {"ca_bundle", "sealed"},
-	reflect.TypeFor[s3Key]():          {"sealed", "bucket_ids", "created", "created_by"},
+	reflect.TypeFor[admin.Portal](): {"made"},
 }
 
 // defaults has the values of omitted settings in the types without a table, unless they are zero.
 var defaults = map[reflect.Type]any{
 	reflect.TypeFor[consoleUser](): consoleUser{User: access.User{Role: access.Viewer}},
 	reflect.TypeFor[image]():       image{BlockSize: 512},
-	reflect.TypeFor[s3Key]():       s3Key{S3Key: admin.S3Key{DataOnly: true}},
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -139,8 +141,8 @@ func receiverGets(r *alert.Receiver) string {
 }
 
 func sayAlertSettings(inv *command.Invocation, s alert.Settings) {
-	inv.Sayf("critical after %v, warnings after %v, no leader after %v; repeat: %v",
-		command.SpanFlag{Seconds: &s.After}, command.SpanFlag{Seconds: &s.WarnAfter}, command.SpanFlag{Seconds: &s.LeaderlessAfter}, command.SpanFlag{Seconds: &s.Repeat})
+	text := func(t alert.Seconds) string { return command.ExactSpan(int64(t), "never") }
+	inv.Sayf("critical after %s, warnings after %s, no leader after %s; repeat: %s", text(s.After), text(s.WarnAfter), text(s.LeaderlessAfter), text(s.Repeat))
 	inv.Sayf("flapping: %d changes in an hour; messages call the cluster %s", s.Flapping, command.OrWord(s.Name, "by its UUID"))
 }
 
@@ -252,11 +254,12 @@ or a floating address becomes unavailable, unless you silence that problem or
 		Example: "  ashlar alert silence n2 2h\n  ashlar alert silence repair_paused 3d",
 		Args:    command.Args(2, 2), ValidArgsFunction: CompleteAlerts(inv, Silenceable),
 		RunE: func(c *cobra.Command, a []string) error {
-			q := alert.Silence{What: a[0]}
-			if err := (command.SpanFlag{Seconds: &q.For}).Set(a[1]); err != nil {
+			seconds, err := command.ParseSeconds(a[1])
+			if err != nil {
 				return cmderr.Usagef("invalid time %q: %v", a[1], err)
 			}
-			err := inv.Admin(func(a *admin.Conn) error {
+			q := alert.Silence{What: a[0], For: alert.Seconds(seconds)}
+			err = inv.Admin(func(a *admin.Conn) error {
 				known, err := Silenceable(c.Context(), a)
 				if err == nil && !slices.Contains(known, q.What) {
 					return cmderr.Hintf(ashlar.E("silence", ashlar.NotExist, q.What, errors.New("this is neither a node name nor a kind of problem")),
@@ -294,31 +297,19 @@ func newAlertUnsilenceCmd(inv *command.Invocation) *cobra.Command {
 }
 
 func newAlertSetCmd(inv *command.Invocation) *cobra.Command {
-	to := alert.Defaults
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set", Short: "change alert delays and other settings",
 		Long:    "Changes only the given alert settings, for all receivers.\nA time is a number followed by s, m, h, d, w or y." + alertExits,
 		Example: "  ashlar alert set --name berlin\n  ashlar alert set --after 10s --repeat never",
 		Args:    command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
+			if len(given) == 0 {
+				return command.NothingToSet(c)
+			}
 			return changeAlerts(c.Context(), inv, func(ctx context.Context, s *admin.Conn, conf *alert.Config) error {
-				set, named := conf.Settings, false
-				for flag, take := range map[string]func(){
-					"name":             func() { set.Name = to.Name },
-					"after":            func() { set.After = to.After },
-					"warn-after":       func() { set.WarnAfter = to.WarnAfter },
-					"leaderless-after": func() { set.LeaderlessAfter = to.LeaderlessAfter },
-					"repeat":           func() { set.Repeat = to.Repeat },
-					"flapping":         func() { set.Flapping = to.Flapping },
-				} {
-					if c.Flags().Changed(flag) {
-						take()
-						named = true
-					}
-				}
-				if !named {
-					return cmderr.Usagef("no setting was specified; see `ashlar alert set --help`")
-				}
+				set := conf.Settings
+				schema.Alerts.Apply(&set, given)
 				err := conf.Set(ctx, s, set)
 				if err == nil {
 					sayAlertSettings(inv, set)
@@ -327,13 +318,7 @@ func newAlertSetCmd(inv *command.Invocation) *cobra.Command {
 			})
 		},
 	}
-	f := c.Flags()
-	f.StringVar(&to.Name, "name", "", "the cluster's name in messages (default: the start of its UUID)")
-	f.Var(command.SpanFlag{Seconds: &to.After}, "after", "how long a critical problem must last before it is reported; also how long a problem must be gone to be resolved (an hour if it flaps)")
-	f.Var(command.SpanFlag{Seconds: &to.WarnAfter}, "warn-after", "delay before a warning is reported")
-	f.Var(command.SpanFlag{Seconds: &to.LeaderlessAfter}, "leaderless-after", "delay before a node reports that it cannot reach a leader")
-	f.Var(command.SpanFlag{Seconds: &to.Repeat, Never: true}, "repeat", `interval between reminders of an unresolved alert, or "never"`)
-	f.IntVar(&to.Flapping, "flapping", to.Flapping, "if a problem appears or disappears this many times in an hour, send one \"flapping\" alert instead of further messages (3 to 20, or 0 for off)")
+	inv.AddCreateFlags(c, given, schema.Alerts.Fields) // no other command shows the defaults
 	return c
 }
 

@@ -16,6 +16,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -31,32 +33,39 @@ func newAlertAddCmd(inv *command.Invocation) *cobra.Command {
 		newAlertMailCmd(inv), newAlertWebhookCmd(inv), newAlertProgramCmd(inv), newAlertHeartbeatCmd(inv))
 }
 
-// receiverOptions is a receiver in the making.
+// receiverOptions are the flags of a command that adds or changes a receiver.
 type receiverOptions struct {
-	alert.Receiver
-	cred               alert.Credentials
+	schema.AlertReceiver
+	given              field.Changes
 	caFile, secretFile string
 }
 
-// command makes c add a receiver of a kind, which complete takes the arguments into.
-func (o *receiverOptions) command(inv *command.Invocation, kind string, c *cobra.Command, complete func(a []string) error) *cobra.Command {
-	o.Kind = kind
+// newReceiverOptions returns the options of a command that adds a receiver with the given defaults.
+func newReceiverOptions(defaults alert.Receiver) *receiverOptions {
+	defaults.Name = cmp.Or(defaults.Name, defaults.Kind)
+	return &receiverOptions{AlertReceiver: schema.AlertReceiver{Receiver: defaults}, given: field.Changes{}}
+}
+
+// command makes c add the receiver, with the flags of a table. complete reads the arguments.
+func (o *receiverOptions) command(inv *command.Invocation, table field.Table[schema.AlertReceiver], c *cobra.Command, complete func(a []string) error) *cobra.Command {
 	c.Long += alertExits
 	c.ValidArgsFunction = cobra.NoFileCompletions
-	f := c.Flags()
-	f.StringVar(&o.Name, "name", cmp.Or(o.Name, kind), "name of the receiver")
-	if kind != alert.Heartbeat {
-		f.BoolVar(&o.Critical, "critical", false, "send only critical alerts, no warnings")
-		f.BoolVar(&o.Moves, "moves", o.Moves, "also report floating address moves that last as long as \"alert set --after\"")
-	}
-	if kind != alert.Program {
-		f.StringVar(&o.caFile, "ca-file", "", "PEM file with the CA certificates that verify the server (default: each node's system CAs)")
-	}
 	c.RunE = func(c *cobra.Command, a []string) error {
+		table.Apply(&o.AlertReceiver, o.given)
 		if err := complete(a); err != nil {
 			return err
 		}
 		return o.add(c.Context(), inv)
+	}
+	inv.AddCreateFlags(c, o.given, table.Fields)
+	c.Flag("name").DefValue = o.Name
+	for flag, text := range table.Texts(&o.AlertReceiver) {
+		if text != "" {
+			c.Flag(flag).DefValue = text
+		}
+	}
+	if o.Kind != alert.Program {
+		c.Flags().StringVar(&o.caFile, "ca-file", "", "PEM file with the CA certificates that verify the server (default: each node's system CAs)")
 	}
 	return c
 }
@@ -70,7 +79,7 @@ func (o *receiverOptions) add(ctx context.Context, inv *command.Invocation) (err
 		if err != nil {
 			return err
 		}
-		err = conf.Add(ctx, s, secret, &o.Receiver, o.cred)
+		err = conf.Add(ctx, s, secret, &o.Receiver, o.Credentials)
 		if errors.Is(err, ashlar.Exist) {
 			return cmderr.Hintf(err, "choose another --name, or change the receiver with `ashlar alert edit %s`", o.Name)
 		} else if err == nil {
@@ -80,29 +89,24 @@ func (o *receiverOptions) add(ctx context.Context, inv *command.Invocation) (err
 	})
 }
 
-func (o *receiverOptions) tlsFlag(inv *command.Invocation, c *cobra.Command, usage string) {
-	c.Flags().StringVar(&o.TLS, "tls", o.TLS, usage)
-	inv.CompleteFlag(c, "tls", cobra.FixedCompletions(alert.MailTLS, cobra.ShellCompDirectiveNoFileComp))
-}
-
 // completeServer gives a mail server its default port and TLS mode.
-func (o *receiverOptions) completeServer() {
-	if _, _, err := net.SplitHostPort(o.Server); err != nil {
+func completeServer(r *alert.Receiver) {
+	if _, _, err := net.SplitHostPort(r.Server); err != nil {
 		port := "25"
-		if o.TLS == alert.ImplicitTLS {
+		if r.TLS == alert.ImplicitTLS {
 			port = "465"
 		}
-		o.Server = net.JoinHostPort(strings.Trim(o.Server, "[]"), port)
+		r.Server = net.JoinHostPort(strings.Trim(r.Server, "[]"), port)
 	}
-	if strings.HasSuffix(o.Server, ":465") {
-		o.TLS = cmp.Or(o.TLS, alert.ImplicitTLS)
+	if strings.HasSuffix(r.Server, ":465") {
+		r.TLS = cmp.Or(r.TLS, alert.ImplicitTLS)
 	}
-	o.TLS = cmp.Or(o.TLS, alert.StartTLS)
+	r.TLS = cmp.Or(r.TLS, alert.StartTLS)
 }
 
 func newAlertMailCmd(inv *command.Invocation) *cobra.Command {
-	var o receiverOptions
-	c := o.command(inv, alert.Mail, &cobra.Command{
+	o := newReceiverOptions(alert.Receiver{Kind: alert.Mail})
+	c := o.command(inv, schema.ReceiversOf(o.Kind), &cobra.Command{
 		Use: "mail ADDRESS... --smtp HOST[:PORT]", Short: "send alerts by mail through an SMTP server",
 		Long: `Adds a receiver that sends alerts to one or more mail addresses.
 
@@ -115,42 +119,37 @@ or standard input. It is stored encrypted.`,
 		if o.Server == "" {
 			return cmderr.Usagef("--smtp is missing: specify the mail server, such as smtp.example.com:587")
 		}
-		o.completeServer()
+		completeServer(&o.Receiver)
 		if o.To = a; o.User != "" {
-			o.cred.Password, err = inv.ReadCredential(o.secretFile, "ASHLAR_SMTP_PASSWORD", "password of "+o.User)
+			o.Password, err = inv.ReadCredential(o.secretFile, "ASHLAR_SMTP_PASSWORD", "password of "+o.User)
 		} else if o.secretFile != "" {
 			return cmderr.Usagef("--password-file requires --user")
 		}
 		return err
 	})
-	f := c.Flags()
-	f.StringVar(&o.Server, "smtp", "", "the mail server, which must be reachable from the nodes (default port: 25, or 465 with --tls implicit)")
-	f.StringVar(&o.From, "from", "", "sender address (default: ashlar@ and the --helo name)")
-	f.StringVar(&o.Hello, "helo", "", "host name in the SMTP greeting (default: the sending node's host name)")
-	f.StringVar(&o.User, "user", "", "user name for SMTP authentication")
-	f.StringVar(&o.secretFile, "password-file", "", "read the SMTP password from this file")
-	o.tlsFlag(inv, c, "TLS mode: starttls, implicit or none (default: implicit on port 465, otherwise starttls)")
+	c.Flags().StringVar(&o.secretFile, "password-file", "", "read the SMTP password from this file")
+	c.Flag("tls").Usage += " (default: implicit on port 465, otherwise starttls)"
 	return c
 }
 
 // urlCommand is command for receivers whose argument is a URL.
-func (o *receiverOptions) urlCommand(inv *command.Invocation, kind string, c *cobra.Command) *cobra.Command {
+func (o *receiverOptions) urlCommand(inv *command.Invocation, c *cobra.Command) *cobra.Command {
 	c.Long, c.Args = c.Long+alertURLHelp, command.Args(1, 1)
 	c.Flags().StringVar(&o.secretFile, "token-file", "", "read a bearer token from this file")
-	return o.command(inv, kind, c, func(a []string) (err error) {
-		if o.cred.URL = a[0]; a[0] == "-" {
-			o.cred.URL, err = inv.ReadCredential("", "ASHLAR_ALERT_URL", "URL")
+	return o.command(inv, schema.ReceiversOf(o.Kind), c, func(a []string) (err error) {
+		if o.URL = a[0]; a[0] == "-" {
+			o.URL, err = inv.ReadCredential("", "ASHLAR_ALERT_URL", "URL")
 		}
-		if o.cred.URL = strings.TrimSpace(o.cred.URL); err == nil {
-			o.cred.Password, err = inv.ReadCredential(o.secretFile, "", "")
+		if o.URL = strings.TrimSpace(o.URL); err == nil {
+			o.Password, err = inv.ReadCredential(o.secretFile, "", "")
 		}
 		return err
 	})
 }
 
 func newAlertWebhookCmd(inv *command.Invocation) *cobra.Command {
-	var o receiverOptions
-	c := o.urlCommand(inv, alert.Webhook, &cobra.Command{
+	o := newReceiverOptions(alert.Receiver{Kind: alert.Webhook, Format: alert.Formats[0]})
+	return o.urlCommand(inv, &cobra.Command{
 		Use: "webhook URL", Short: "post alerts as JSON to a URL",
 		Long: `Adds a receiver that posts alerts as JSON. The nodes retry until the server
 returns a 2xx status, and honor Retry-After up to an hour. If the server rejects
@@ -164,14 +163,11 @@ the JSON format:
 		Example: `  ashlar alert add webhook https://chat.example.com/hooks/KEY --format slack
   ashlar alert add webhook - --name pager --critical --format alertmanager < pager.url`,
 	})
-	c.Flags().StringVar(&o.Format, "format", alert.Formats[0], "message format: "+strings.Join(alert.Formats, ", "))
-	inv.CompleteFlag(c, "format", cobra.FixedCompletions(alert.Formats, cobra.ShellCompDirectiveNoFileComp))
-	return c
 }
 
 func newAlertHeartbeatCmd(inv *command.Invocation) *cobra.Command {
-	o := receiverOptions{Receiver: alert.Receiver{Every: 60}}
-	c := o.urlCommand(inv, alert.Heartbeat, &cobra.Command{
+	o := newReceiverOptions(alert.Receiver{Kind: alert.Heartbeat, Every: 60})
+	return o.urlCommand(inv, &cobra.Command{
 		Use: "heartbeat URL", Short: "request a URL regularly, for an external monitor",
 		Long: `Adds a heartbeat (dead man's switch). The cluster requests URL at a fixed
 interval while it has a leader that can send alerts, even if it has other
@@ -181,13 +177,11 @@ Configure an external service to notify you when the requests stop. No other
 receiver detects a whole site's failure.`,
 		Example: "  ashlar alert add heartbeat https://checks.example.com/ping/KEY\n  ashlar alert add heartbeat - --every 5m < check.url",
 	})
-	c.Flags().Var(command.SpanFlag{Seconds: &o.Every}, "every", "interval between requests")
-	return c
 }
 
 func newAlertProgramCmd(inv *command.Invocation) *cobra.Command {
-	var o receiverOptions
-	return o.command(inv, alert.Program, &cobra.Command{
+	o := newReceiverOptions(alert.Receiver{Kind: alert.Program})
+	return o.command(inv, schema.ReceiversOf(o.Kind), &cobra.Command{
 		Use: "program NAME", Short: "run a program in /etc/ashlar/alert.d for each alert",
 		Long: `Adds a receiver that runs a program for each message. The program is the file
 NAME in the directory alert.d, next to the node's configuration file (normally
@@ -209,8 +203,8 @@ must not be symbolic links, and must not be writable by group or others.`,
 }
 
 func newAlertImportCmd(inv *command.Invocation) *cobra.Command {
-	o := receiverOptions{Receiver: alert.Receiver{Name: "keepalived", Moves: true, TLS: alert.NoTLS}}
-	c := o.command(inv, alert.Mail, &cobra.Command{
+	o := newReceiverOptions(alert.Receiver{Kind: alert.Mail, Name: "keepalived", Moves: true, TLS: alert.NoTLS})
+	c := o.command(inv, schema.Receivers.Only("tls", "name", "critical", "moves"), &cobra.Command{
 		Use: "import FILE", Short: "import the mail settings of a keepalived.conf",
 		Long: `Creates a mail receiver from the settings notification_email, notification_email_from,
 smtp_server and smtp_helo_name in a keepalived.conf. Use - to read standard input.
@@ -238,7 +232,6 @@ moves of floating addresses.`,
 		return nil
 	})
 	c.ValidArgsFunction = nil
-	o.tlsFlag(inv, c, "TLS mode: starttls, implicit or none")
 	return c
 }
 

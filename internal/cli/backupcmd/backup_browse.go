@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/cli/fscmd"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -64,7 +65,7 @@ func newBackupLsCmd(inv *command.Invocation) *cobra.Command {
 			return errors.Join(listBackup(c.Context(), inv, rd, cmp.Or(o.shownID, rd.Header().Backup), o.path, recursive), rd.Close())
 		},
 	}
-	o.addFlags(c)
+	o.addFlags(inv, c)
 	o.addSelection(c, "directory or file to list (default: /)")
 	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "also list subdirectories")
 	return c
@@ -75,7 +76,7 @@ func listBackup(ctx context.Context, inv *command.Invocation, rd *repository.Rea
 	err := rd.WalkWithObjects(ctx, dir, func(f repository.File) error {
 		var err error
 		if !inv.Browses(fscmd.BrowsedFile(f.Path, f.Mode, f.Size, f.UID, f.GID, f.Modified)) {
-			err = list.add(newBackupFile(f, id), fscmd.ModeText(f.Mode), f.UID, f.GID, f.Size, command.LocalTime(f.Modified), backupFileLabel(f))
+			err = list.add(newBackupFile(f, id), fscmd.ModeText(f.Mode), f.UID, f.GID, f.Size, field.FormatTime(f.Modified), backupFileLabel(f))
 		}
 		if err == nil && !recursive {
 			return fs.SkipDir
@@ -116,7 +117,7 @@ and [a-z]. STORE is as for restore.
 			return err
 		},
 	}
-	o.addFlags(c)
+	o.addFlags(inv, c)
 	return c
 }
 
@@ -158,7 +159,7 @@ func printVersions(inv *command.Invocation, found []repository.Version) error {
 	list := newLongList(inv, "backup", "size", "modified", "path")
 	for _, f := range found {
 		id := cmp.Or(f.Site, f.Backup)
-		if err := list.add(newBackupFile(f.File, id), id, f.Size, command.LocalTime(f.Modified), backupFileLabel(f.File)); err != nil {
+		if err := list.add(newBackupFile(f.File, id), id, f.Size, field.FormatTime(f.Modified), backupFileLabel(f.File)); err != nil {
 			return err
 		}
 	}

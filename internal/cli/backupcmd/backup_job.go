@@ -20,8 +20,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/cli/imagecmd"
 	"github.com/ashlarfs/ashlar/internal/cli/snapshotcmd"
-	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -70,60 +70,28 @@ volume. Keys from age-keygen work too.
 
 // jobOptions are the flags of "backup add" and "backup set".
 type jobOptions struct {
-	store                  StoreOptions
-	settings               job.Settings
-	at, bandwidth, keyFile string
-	force                  bool
+	StoreOptions
+	keyFile string
+	force   bool
 }
 
-func (o *jobOptions) addFlags(c *cobra.Command) {
-	f, s := c.Flags(), &o.settings
-	seconds := func(to *int64, never bool, name, usage string) {
-		f.Var(command.SpanFlag{Seconds: (*alert.Seconds)(to), Never: never}, name, usage)
-		if *to == 0 {
-			f.Lookup(name).DefValue = ""
-		}
-	}
-	f.StringVar(&o.keyFile, "key-file", "", "encrypt for the private key in this file; only its public key is sent to the cluster")
-	f.StringSliceVar(&s.PublicKeys, "public-key", nil, "encrypt for this public key (age1...); with several keys, each one can restore")
-	f.StringSliceVar(&s.Nodes, "node", nil, `nodes that may run the job, or "any"; required for a directory`)
-	seconds(&s.Every, false, "every", "interval between backups; it must divide a day evenly (15m, 6h) or be whole days (1d, 1w)")
-	f.StringVar(&o.at, "at", "", `time of day to align the backups to, such as 22:30 or "sun 22:30" (initially 00:00)`)
-	f.StringVar(&s.TimeZone, "time-zone", "", "time zone of --at, such as Europe/Berlin (initially UTC)")
-	seconds(&s.Keep, false, "keep", "how long to keep each backup at least")
-	f.IntVar(&s.KeepDaily, "keep-daily", 0, "also keep the last backup of this many days that have one")
-	f.IntVar(&s.KeepWeekly, "keep-weekly", 0, "the same for weeks")
-	f.IntVar(&s.KeepMonthly, "keep-monthly", 0, "the same for months")
-	f.StringArrayVar(&s.Exclude, "exclude", nil, `omit a path (/scratch) or a name at any depth (*.tmp); repeatable, or "none"`)
-	seconds(&s.FullEvery, true, "full-every", `longest time between full backups; "never" means the longest retention, and at least 30d`)
-	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications, or "never"; without --verify-parts, each reads all unarchived data`)
-	f.IntVar(&s.VerifyParts, "verify-parts", 0, "verify only the next of this many parts each time")
-	seconds(&s.Grace, false, "grace", "how long a backup may be due before it is overdue (initially the interval, between 10m and 1d)")
-	f.StringVar(&o.bandwidth, "bandwidth", "", "bytes per second that a backup or verification may transfer, such as 50MiB, or 0 for no limit")
-	o.store.addFlags(c)
+func newJobOptions() *jobOptions {
+	return &jobOptions{StoreOptions: StoreOptions{given: field.Changes{}}}
 }
 
-// parse completes the settings from the flags that name files or have units.
-func (o *jobOptions) parse(inv *command.Invocation) (err error) {
-	s := &o.settings
-	if o.bandwidth != "" {
-		if o.store.config.Bandwidth, err = config.ParseSize(o.bandwidth); err != nil {
-			return cmderr.Usagef("invalid --bandwidth: %v", err)
-		}
-	}
-	if len(s.Nodes) == 1 && s.Nodes[0] == "any" {
-		s.Nodes = nil
-	}
-	if len(s.Exclude) == 1 && s.Exclude[0] == "none" {
-		s.Exclude = nil
-	}
+func (o *jobOptions) addFileFlags(c *cobra.Command) {
+	c.Flags().StringVar(&o.keyFile, "key-file", "", "encrypt for the private key in this file; only its public key is sent to the cluster")
+	o.StoreOptions.addFileFlags(c)
+}
+
+// publicKeys returns the keys of --public-key and --key-file.
+func (o *jobOptions) publicKeys(inv *command.Invocation) ([]string, error) {
 	private, err := readBackupKeys(inv, o.keyFile)
-	s.PublicKeys = append(s.PublicKeys, job.PublicKeys(private)...)
-	return err
+	return append(schema.Jobs.New(o.given).PublicKeys, job.PublicKeys(private)...), err
 }
 
 func newBackupAddCmd(inv *command.Invocation) *cobra.Command {
-	o := jobOptions{settings: job.Settings{Every: command.DaySeconds, Keep: 30 * command.DaySeconds}}
+	o := newJobOptions()
 	c := &cobra.Command{
 		Use: "add NAME VOLUME:|IMAGE STORE", Short: "add a job that backs up a volume or image on a schedule",
 		Long: `Adds a backup job, which takes one backup now and one at each scheduled time.
@@ -158,27 +126,29 @@ By default, the job verifies the next of 60 parts of its data each day.` + backu
 		},
 		RunE: func(c *cobra.Command, a []string) error { return o.add(c, inv, a[0], a[1], a[2]) },
 	}
-	o.addFlags(c)
+	inv.AddCreateFlags(c, o.given, schema.Jobs.Fields)
+	o.addFileFlags(c)
 	return c
 }
 
 // applyDefaults completes the settings of a new job with the defaults that depend on other flags.
-func applyDefaults(s *job.Settings, changed func(flag string) bool) {
-	if !changed("keep") && max(s.KeepDaily, s.KeepWeekly, s.KeepMonthly) > 0 {
+func applyDefaults(s *job.Settings, given field.Changes) {
+	if !given.Has("keep") && max(s.KeepDaily, s.KeepWeekly, s.KeepMonthly) > 0 {
 		s.Keep = s.Every
 	}
-	if !changed("verify-every") {
-		s.VerifyByDefault(changed("verify-parts"))
+	if !given.Has("verify-every") {
+		s.VerifyByDefault(given.Has("verify-parts"))
 	}
 }
 
-func (o *jobOptions) add(cmd *cobra.Command, inv *command.Invocation, name, source, location string) error {
+func (o *jobOptions) add(cmd *cobra.Command, inv *command.Invocation, name, source, location string) (err error) {
 	ctx := cmd.Context()
-	if err := o.parse(inv); err != nil {
+	settings := schema.Jobs.New(o.given)
+	s := settings.Settings
+	s.Name = name
+	if s.PublicKeys, err = o.publicKeys(inv); err != nil {
 		return err
 	}
-	s := o.settings
-	s.Name = name
 	if volume, path, ok := strings.Cut(source, ":"); source == job.SiteSource {
 		s.Site = true
 	} else if !ok {
@@ -186,21 +156,18 @@ func (o *jobOptions) add(cmd *cobra.Command, inv *command.Invocation, name, sour
 	} else if s.Volume = volume; strings.Trim(path, "/") != "" {
 		return cmderr.Usagef("a job backs up a whole volume: write %s: without a path", volume)
 	}
-	var secret string
-	var err error
-	if o.at != "" {
-		if s.Offset, err = snapshotcmd.ParseAt(o.at, s.Every); err != nil {
-			return err
-		}
+	if s.Offset, err = snapshotcmd.ParseAt(settings.At, s.Every); err != nil {
+		return err
 	}
-	if s.Config, secret, err = o.store.Read(inv, location); err != nil {
+	var secret string
+	if s.Config, secret, err = o.Read(inv, location); err != nil {
 		return err
 	}
 	if err := checkPermanentKey(inv, s.Config); err != nil {
 		return err
 	}
 	return inv.Session(ctx, func(c *client.Client) error {
-		applyDefaults(&s, cmd.Flags().Changed)
+		applyDefaults(&s, o.given)
 		_, missing := job.Read(ctx, c, name)
 		j, err := job.Add(ctx, c, s, secret)
 		switch {
@@ -261,7 +228,7 @@ func checkNewJob(ctx context.Context, inv *command.Invocation, c *client.Client,
 }
 
 func newBackupSetCmd(inv *command.Invocation) *cobra.Command {
-	var o jobOptions
+	o := newJobOptions()
 	c := &cobra.Command{
 		Use: "set JOB", Short: "change the schedule, retention, keys or credentials of a backup job",
 		Long: `Changes the settings that you give. A running backup continues with the new
@@ -280,53 +247,54 @@ again.` + backupJobExits,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteBackupJobs(inv),
 		RunE: func(c *cobra.Command, a []string) error { return o.set(c, inv, a[0]) },
 	}
-	o.addFlags(c)
+	inv.AddSetFlags(c, o.given, schema.Jobs.Fields)
+	o.addFileFlags(c)
 	c.Flags().BoolVar(&o.force, "force", false, "confirm a retention that deletes existing backups sooner")
 	return c
 }
 
-func (o *jobOptions) set(c *cobra.Command, inv *command.Invocation, name string) (err error) {
-	if err := o.parse(inv); err != nil {
+// apply makes the changes of the flags that name no file.
+func (o *jobOptions) apply(s *job.Settings) (err error) {
+	j := &schema.Job{Settings: *s}
+	if o.given.Has("verify-every") { // without --verify-parts, each verification reads all data
+		j.VerifyParts = 0
+	}
+	*s = schema.Jobs.Apply(j, o.given).Settings
+	if s.Offset %= s.Every; o.given.Has("at") {
+		s.Offset, err = snapshotcmd.ParseAt(j.At, s.Every)
+	}
+	return err
+}
+
+func (o *jobOptions) set(c *cobra.Command, inv *command.Invocation, name string) error {
+	if !command.GivesFlag(c) {
+		return cmderr.Usagef("no setting is given; see `ashlar backup set --help`")
+	}
+	keys, err := o.publicKeys(inv)
+	if err != nil {
 		return err
 	}
-	given, changed := &o.settings, c.Flags().Changed
-	given.Config = o.store.config
-	if given.Authorities, err = inv.ReadAuthorities(o.store.caFile); err != nil {
+	authorities, err := inv.ReadAuthorities(o.caFile)
+	if err != nil {
 		return err
 	}
 	var secret string
-	if changed("access-key") || changed("secret-key-file") {
-		if secret, err = o.store.readSecretKey(inv); err != nil {
+	if o.given.Has("access-key") || o.secretFile != "" {
+		if secret, err = o.readSecretKey(inv); err != nil {
 			return err
 		} else if command.IsBlank(secret) {
 			return cmderr.Usagef("the secret key is empty")
 		}
 	}
 	var keyErr error
-	edit := func(a *admin.Conn, s *job.Settings) (err error) {
-		n, old := 0, *s
-		for flag, apply := range map[string]func(){
-			"key-file": func() { s.PublicKeys = given.PublicKeys }, "public-key": func() { s.PublicKeys = given.PublicKeys },
-			"node": func() { s.Nodes = given.Nodes }, "bandwidth": func() { s.Bandwidth = given.Bandwidth },
-			"every": func() { s.Every, s.Offset = given.Every, s.Offset%given.Every }, "time-zone": func() { s.TimeZone = given.TimeZone },
-			"keep": func() { s.Keep = given.Keep }, "grace": func() { s.Grace = given.Grace },
-			"full-every": func() { s.FullEvery = given.FullEvery }, "verify-every": func() { s.VerifyEvery, s.VerifyParts = given.VerifyEvery, given.VerifyParts },
-			"verify-parts": func() { s.VerifyParts = given.VerifyParts }, "exclude": func() { s.Exclude = given.Exclude },
-			"keep-daily": func() { s.KeepDaily = given.KeepDaily }, "keep-weekly": func() { s.KeepWeekly = given.KeepWeekly },
-			"keep-monthly": func() { s.KeepMonthly = given.KeepMonthly },
-			"endpoint":     func() { s.Endpoint = given.Endpoint }, "region": func() { s.Region = given.Region },
-			"virtual-hosted": func() { s.VirtualHosted = given.VirtualHosted },
-			"access-key":     func() { s.AccessKey = given.AccessKey }, "ca-file": func() { s.Authorities = given.Authorities },
-		} {
-			if changed(flag) {
-				apply()
-				n++
-			}
+	edit := func(a *admin.Conn, s *job.Settings) error {
+		old := *s
+		err := o.apply(s)
+		if o.keyFile != "" {
+			s.PublicKeys = keys
 		}
-		if o.at != "" {
-			s.Offset, err = snapshotcmd.ParseAt(o.at, s.Every)
-		} else if n == 0 && secret == "" {
-			err = cmderr.Usagef("no setting is given; see `ashlar backup set --help`")
+		if o.caFile != "" {
+			s.Authorities = authorities
 		}
 		if err == nil && !o.force && s.Keep >= s.Every && s.Every > 0 && s.KeepsLess(&old) {
 			return cmderr.NeedsForce(command.Failf(ashlar.Conflict, "nothing was changed: job %s keeps its backups for %s, and at least the newest %d; it would permanently delete those beyond %s and the newest %d",
@@ -358,7 +326,7 @@ func (o *jobOptions) set(c *cobra.Command, inv *command.Invocation, name string)
 			return command.PrintJSON(inv.Out, j.Settings)
 		}
 		inv.Sayf("changed backup job %s", name)
-		if len(given.PublicKeys) > 0 {
+		if len(keys) > 0 {
 			inv.Sayf("Keep the old private key: the existing backups need it.")
 		}
 		return nil

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 )
 
 type listedBackup struct {
@@ -70,7 +71,7 @@ if it was deleted since, with the newest backup that has it.
 			return printBackups(inv, all)
 		},
 	}
-	so.addFlags(c)
+	so.addFlags(inv, c)
 	c.Flags().BoolVar(&sources, "sources", false, "list the volumes and images in the site backups")
 	c.Flags().StringVar(&id, "backup", "", "list only the backup with this ID")
 	return c
@@ -141,7 +142,7 @@ func printBackupSources(inv *command.Invocation, all []listedBackup) error {
 	}
 	t := table.New("job", "source", "backup", "time")
 	for _, s := range sources {
-		t.Add(s.Job, s.Source, s.Backup, command.LocalTime(s.Taken))
+		t.Add(s.Job, s.Source, s.Backup, field.FormatTime(s.Taken))
 	}
 	inv.PrintTable(t)
 	return nil

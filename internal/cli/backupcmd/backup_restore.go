@@ -43,13 +43,13 @@ type backupReadOptions struct {
 	shownID string
 }
 
-func (o *backupReadOptions) addFlags(c *cobra.Command) {
-	o.addAccess(c)
+func (o *backupReadOptions) addFlags(inv *command.Invocation, c *cobra.Command) {
+	o.addAccess(inv, c)
 	c.Flags().StringVar(&o.source, "source", "", "VOLUME: or image of a site job")
 }
 
-func (o *backupReadOptions) addAccess(c *cobra.Command) {
-	o.store.addFlags(c)
+func (o *backupReadOptions) addAccess(inv *command.Invocation, c *cobra.Command) {
+	o.store.addFlags(inv, c)
 	c.Flags().StringVar(&o.keyFile, "key-file", "", "file with the private key")
 }
 
@@ -136,7 +136,7 @@ It also fails if another program changes the target before the restore ends.
 			return errors.Join(restoreStream(c.Context(), inv, src, a[len(a)-1], local, stream.RestoreOptions{Resume: resume}), src.Close())
 		},
 	}
-	o.addFlags(c)
+	o.addFlags(inv, c)
 	o.addSelection(c, "restore only this file, or the contents of this directory, into TARGET")
 	c.Flags().BoolVar(&local, "local", false, "write to this machine instead of a cluster")
 	c.Flags().BoolVar(&versions, "versions", false, "with --path in a bucket, add old versions and unmapped objects")

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/siteconfig"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/tools/siterestore"
 )
 
@@ -39,7 +40,7 @@ cluster. Repeat the command to continue. STORE is as for restore.` + backupJobEx
 			return inv.Session(c.Context(), func(s *client.Client) error { return restoreSite(c.Context(), inv, s, o, dryRun) })
 		},
 	}
-	read.addAccess(c)
+	read.addAccess(inv, c)
 	f := c.Flags()
 	f.StringVar(&o.ID, "backup", "", "ID of the backup (default: the unfinished restore's, or the newest)")
 	f.BoolVar(&dryRun, "dry-run", false, "only show the plan")
@@ -92,7 +93,7 @@ func printSitePlan(inv *command.Invocation, p *siterestore.Plan) {
 	inv.Sayf("site backup %s of %s contains the configuration and:", p.Backup, p.Taken.Local().Format(time.DateTime))
 	t := table.New("source", "time")
 	for _, m := range p.Members {
-		t.Add(m.Name, command.LocalTime(m.Taken))
+		t.Add(m.Name, field.FormatTime(m.Taken))
 	}
 	inv.PrintTable(t)
 	for _, note := range p.Notes {

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 )
 
 func newBackupStatusCmd(inv *command.Invocation) *cobra.Command {
@@ -165,7 +166,7 @@ func printBackupJobs(inv *command.Invocation, all []job.Status) {
 			continue
 		}
 		t.Add(table.Ref(table.Backup, s.Name), SourceText(&s.Settings), s.Location, snapshotcmd.TimesText(s.Schedule()), table.Seconds(float64(s.Keep), keepText(&s.Settings)),
-			s.Kept, table.Size(s.Stored), command.LocalTime(s.Last.Taken), table.StateOf(s.Health))
+			s.Kept, table.Size(s.Stored), field.FormatTime(s.Last.Taken), table.StateOf(s.Health))
 	}
 	inv.PrintTable(t)
 	for _, s := range all {
@@ -215,7 +216,7 @@ func showBackupJob(ctx context.Context, inv *command.Invocation, a *admin.Conn, 
 			if strings.Contains(b.KeptAs, job.KeptProtected) {
 				unprotected, protected = "", b.ID
 			}
-			t.Add(b.ID, command.LocalTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored), backupNotes(b.KeptAs, b.Archived, b.LacksData), unprotected, protected)
+			t.Add(b.ID, field.FormatTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored), backupNotes(b.KeptAs, b.Archived, b.LacksData), unprotected, protected)
 		}
 		inv.Sayf("")
 		inv.PrintTable(t)
@@ -237,8 +238,8 @@ func backupNotes(keptAs string, archived, lacksData bool) string {
 // backupSettingsTable has only text, because the console right-aligns a column that has a number.
 func backupSettingsTable(s *job.Status) *table.Table {
 	t := table.New("setting", "value")
-	t.Add("next backup", command.LocalTime(s.Next))
-	t.Add("last verified", command.LocalTime(s.Verified))
+	t.Add("next backup", field.FormatTime(s.Next))
+	t.Add("last verified", field.FormatTime(s.Verified))
 	t.Add("nodes", cmp.Or(strings.Join(s.Nodes, ", "), "any"))
 	if s.Site {
 		t.Add("volumes and images", fmt.Sprint(s.Members.Count))

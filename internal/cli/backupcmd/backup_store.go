@@ -17,6 +17,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -42,23 +44,25 @@ func IsConsoleStore(location string) bool {
 
 // StoreOptions are the flags that say how to reach a backup store.
 type StoreOptions struct {
-	config             store.Config
+	given              field.Changes // for schema.Jobs
 	caFile, secretFile string
 }
 
-func (o *StoreOptions) addFlags(c *cobra.Command) {
+func (o *StoreOptions) addFlags(inv *command.Invocation, c *cobra.Command) {
+	o.given = field.Changes{}
+	inv.AddCreateFlags(c, o.given, schema.Jobs.Only("endpoint", "region", "virtual-hosted", "access-key").Fields)
+	o.addFileFlags(c)
+}
+
+func (o *StoreOptions) addFileFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.config.Endpoint, "endpoint", "", "URL of the S3 server, such as https://s3.example.com")
-	f.StringVar(&o.config.Region, "region", "", "region of the S3 bucket (default: AWS_REGION, AWS_DEFAULT_REGION or us-east-1)")
-	f.BoolVar(&o.config.VirtualHosted, "virtual-hosted", false, "address the bucket as BUCKET.HOST instead of HOST/BUCKET (path style)")
-	f.StringVar(&o.config.AccessKey, "access-key", "", "S3 access key ID (default: AWS_ACCESS_KEY_ID)")
 	f.StringVar(&o.secretFile, "secret-key-file", "", "read the S3 secret key from this file")
 	f.StringVar(&o.caFile, "ca-file", "", "PEM file with the CA certificates that verify the S3 server (default: the system's CAs)")
 }
 
 // Read returns the configuration of the store at a location, and its secret key.
 func (o *StoreOptions) Read(inv *command.Invocation, location string) (c store.Config, secret string, err error) {
-	c = o.config
+	c = schema.Jobs.New(o.given).Config
 	c.Location = location
 	if c.Authorities, err = inv.ReadAuthorities(o.caFile); err != nil {
 		return c, "", err
@@ -135,7 +139,7 @@ func (o *StoreOptions) openOfJob(ctx context.Context, inv *command.Invocation, n
 	switch {
 	case !job.ValidName(name):
 		return nil, cmderr.Usagef("an argument is missing: give the store, and after it the name of the job")
-	case *o != StoreOptions{}:
+	case schema.Jobs.New(o.given).Config != store.Config{} || o.caFile != "" || o.secretFile != "":
 		return nil, cmderr.Usagef("the S3 options need the argument STORE: give it before the name of the job")
 	}
 	err = inv.Admin(func(a *admin.Conn) error {

@@ -50,7 +50,7 @@ damage.
 			return verifyBackups(c.Context(), inv, r, repository.VerifyOptions{ID: id, Identities: keys})
 		},
 	}
-	so.addFlags(c)
+	so.addFlags(inv, c)
 	c.Flags().StringVar(&id, "backup", "", "verify only the backup with this ID and those that it depends on")
 	c.Flags().StringVar(&keyFile, "key-file", "", "file with the private key")
 	return c

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -62,6 +63,8 @@ func defineFlag(flags *pflag.FlagSet, row *field.Field) {
 		flags.StringSlice(row.Flag, nil, row.Help)
 	case row.Type == field.Repeated:
 		flags.StringArray(row.Flag, nil, row.Help)
+	case row.Type == field.Duration && row.Unit == time.Second:
+		flags.Var(&secondsValue{zero: row.Zero}, row.Flag, row.Help)
 	case row.Type != field.Number && row.Type != field.Duration, row.Zero != "" && row.Zero != "0":
 		flags.String(row.Flag, "", row.Help)
 	case row.Type == field.Duration:

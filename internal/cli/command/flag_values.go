@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/csv"
 	"errors"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -25,34 +23,30 @@ import (
 // EmptyAllowed lists, by command, the flags for which an empty value means "none" or "the default". Never add a
 // flag that limits who may connect or what a client may do.
 var EmptyAllowed = map[string]string{
-	"alert add mail":        "from helo",
-	"alert edit":            "from helo user",
-	"alert set":             "name",
-	"ctdb":                  "debug node separator",
-	"dev up":                "console mount volume",
-	"disk set":              "labels",
-	"dns test":              "resolver",
-	"events":                "key kind since",
-	"export add":            "mount",
-	"export import":         "map",
-	"image export":          "since",
-	"inspect rebuild":       "from-volume into-volume out",
-	"install":               "addr join masters name rack volume",
-	"key create":            "output",
-	"lock hold":             "timeout",
-	"lock run":              "timeout",
-	"monitoring print":      "label target",
-	"metadata set":          "directory",
-	"mount":                 "log options pprof",
-	"pool create":           "domain repair-bandwidth",
-	"pool set":              "domain repair-bandwidth",
-	"serve":                 "advertise disk masters pprof rack",
-	"share import":          "map",
-	"smb enable":            "name workgroup",
-	"snapshot schedule add": "time-zone",
-	"volume create":         "chunk-size pool snapdir stripe-unit",
-	"volume set":            "chunk-size rename snapdir stripe-unit",
-	"why":                   "if-lost",
+	"ctdb":             "debug node separator",
+	"dev up":           "console mount volume",
+	"disk set":         "labels",
+	"dns test":         "resolver",
+	"events":           "key kind since",
+	"export add":       "mount",
+	"export import":    "map",
+	"image export":     "since",
+	"inspect rebuild":  "from-volume into-volume out",
+	"install":          "addr join masters name rack volume",
+	"key create":       "output",
+	"lock hold":        "timeout",
+	"lock run":         "timeout",
+	"monitoring print": "label target",
+	"metadata set":     "directory",
+	"mount":            "log options pprof",
+	"pool create":      "domain repair-bandwidth",
+	"pool set":         "domain repair-bandwidth",
+	"serve":            "advertise disk masters pprof rack",
+	"share import":     "map",
+	"smb enable":       "name workgroup",
+	"volume create":    "chunk-size pool snapdir stripe-unit",
+	"volume set":       "chunk-size rename snapdir stripe-unit",
+	"why":              "if-lost",
 }
 
 // VolumePathFlags has, by command, the flag that takes a path in a volume. A file name may contain a line break,
@@ -214,38 +208,21 @@ func FlagError(err error) error {
 	return cmderr.Usagef("invalid --%s %q: %s", invalid.GetFlag().Name, invalid.GetValue(), cause)
 }
 
-// SpanFlag is the value of a flag that takes a duration in whole seconds.
-type SpanFlag struct {
-	Seconds *alert.Seconds
-	Never   bool // that word stands for 0
+// secondsValue is the value of a flag for a setting that is stored in whole seconds. It keeps the text as it was
+// typed, for the event log.
+type secondsValue struct {
+	text string
+	zero string // the only text that may stand for 0
 }
 
-// Type names the value in the help.
-func (SpanFlag) Type() string { return "time" }
+func (*secondsValue) Type() string { return "time" }
 
-// String formats the value as Set parses it.
-func (f SpanFlag) String() string {
-	if *f.Seconds == 0 {
-		return "never"
-	}
-	return SpanText(int64(*f.Seconds))
-}
+func (v *secondsValue) String() string { return v.text }
 
-// Set parses a duration in whole seconds, or "never" if the flag allows it.
-func (f SpanFlag) Set(text string) error {
-	n, err := ParseSeconds(text)
-	if err != nil && !(f.Never && text == "never") {
+func (v *secondsValue) Set(text string) error {
+	if _, err := ParseSeconds(text); err != nil && (v.zero == "" || text != v.zero) {
 		return err
 	}
-	*f.Seconds = alert.Seconds(n)
+	v.text = strings.TrimSpace(text)
 	return nil
-}
-
-// ParseAddressOrNetwork parses a network, or an address as the network that has only that address.
-func ParseAddressOrNetwork(s string) (p netip.Prefix, ok bool) {
-	p, err := netip.ParsePrefix(s)
-	if a, aerr := netip.ParseAddr(s); aerr == nil {
-		p, err = a.Unmap().Prefix(a.Unmap().BitLen())
-	}
-	return p.Masked(), err == nil && !p.Addr().Is4In6()
 }

@@ -58,13 +58,6 @@ func (inv *Invocation) PrintChangedSettings(noun, name string, was, now SettingV
 	return nil
 }
 
-// SetIfGiven assigns the value of a flag if the command line has that flag.
-func SetIfGiven[T any](c *cobra.Command, flag string, setting *T, value T) {
-	if c.Flags().Changed(flag) {
-		*setting = value
-	}
-}
-
 // GivesFlag reports whether the command line has one of the command's own flags, apart from --force and some others.
 func GivesFlag(c *cobra.Command, except ...string) (given bool) {
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -24,28 +25,10 @@ func ParseSince(text string, now time.Time) (time.Time, error) {
 	if d, err := config.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
-	if t, ok := ParseLocalTime(text, now.Location()); ok {
+	if t, ok := field.ParseTime(text, now.Location()); ok {
 		return t, nil
 	}
 	return time.Time{}, cmderr.Usagef(`invalid --since %q: use an age such as 30m, 12h or 7d, or a time such as 2026-12-24 or "2026-12-24 18:00"`, text)
-}
-
-// ParseLocalTime reads a date, with or without a time of day.
-func ParseLocalTime(text string, zone *time.Location) (_ time.Time, ok bool) {
-	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime, time.RFC3339} {
-		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
-			return t, true
-		}
-	}
-	return time.Time{}, false
-}
-
-// LocalTime formats a time in the local zone, and the zero time as "never".
-func LocalTime(t time.Time) string {
-	if t.IsZero() {
-		return "never"
-	}
-	return t.Local().Format(time.DateTime)
 }
 
 // The lengths of a day and of a week.

@@ -28,7 +28,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/snapshotcmd"
 	"github.com/ashlarfs/ashlar/internal/cli/statuscmd"
 	"github.com/ashlarfs/ashlar/internal/cli/volumecmd"
-	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/report"
@@ -65,8 +64,8 @@ var sourcesByCommand = map[string]choiceSource{
 	"dns at": addressChoices, "dns pool": addressPoolChoices,
 	"dns remove NAME": completed(gatewaycmd.CompleteZones), "dns set NAME": completed(gatewaycmd.CompleteZones),
 
-	"alert add mail ADDRESS": nil, "alert tls": fixedChoices(alert.MailTLS...), "alert format": fixedChoices(alert.Formats...),
-	"alert edit NAME": alertChoices(alertcmd.ReceiverNames), "alert remove NAME": alertChoices(alertcmd.ReceiverNames), "alert test NAME": alertChoices(alertcmd.ReceiverNames),
+	"alert add mail ADDRESS": nil,
+	"alert edit NAME":        alertChoices(alertcmd.ReceiverNames), "alert remove NAME": alertChoices(alertcmd.ReceiverNames), "alert test NAME": alertChoices(alertcmd.ReceiverNames),
 
 	"backup BACKUP": orOther(backupChoices), "backup JOB": completed(backupcmd.CompleteBackupJobs), "backup node": nodeChoices,
 	"backup VOLUME:|IMAGE": either(fixedChoices(job.SiteSource), either(pathChoices, imageChoices)), "backup source": orOther(imageChoices),

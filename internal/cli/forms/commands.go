@@ -59,11 +59,6 @@ var confirmingFlags = []string{"force", "yes", "shrink", "bucket-settings"}
 
 const bearerToken = "bearer token, if the server requires one"
 
-const (
-	backupFlagNames = "public-key every at time-zone keep keep-daily keep-weekly keep-monthly exclude full-every verify-every verify-parts grace bandwidth node endpoint region virtual-hosted access-key ca-file"
-	keyFlagNames    = "volume images all-volumes provision read-only squash from admin encrypt owner expires s3 bucket configure data-only inherit uid gid create-in bypass-governance access-key"
-)
-
 // offers has the commands and flags that the console runs, in a node's process and with its rights.
 // None may read or write a file of the node, or run a program that its owner has not put there for
 // that: a FILE, and --ca-file, come from the browser through the environment.
@@ -78,20 +73,20 @@ var offers = map[string]offer{
 	"address remove": {grant: takes("disconnects the clients of the address")},
 	"address set":    {grant: changes, flags: "..."},
 
-	"alert add heartbeat": {grant: changes, flags: "name every ca-file", secret: bearerToken},
-	"alert add mail":      {grant: changes, flags: "smtp tls from helo name critical moves user ca-file", secret: "password"},
-	"alert add program":   {grant: changes, flags: "name critical moves"},
-	"alert add webhook":   {grant: changes, flags: "name format critical moves ca-file", secret: bearerToken},
-	"alert edit":          {grant: changes, flags: "to smtp tls from helo user url format program every critical moves ca-file", secret: "new password or bearer token, if it changes"},
-	"alert import":        {grant: changes, flags: "tls name critical moves ca-file"},
+	"alert add heartbeat": {grant: changes, flags: "... ca-file", secret: bearerToken},
+	"alert add mail":      {grant: changes, flags: "... ca-file", secret: "password"},
+	"alert add program":   {grant: changes, flags: "..."},
+	"alert add webhook":   {grant: changes, flags: "... ca-file", secret: bearerToken},
+	"alert edit":          {grant: changes, flags: "url ... ca-file", secret: "new password or bearer token, if it changes"},
+	"alert import":        {grant: changes, flags: "... ca-file"},
 	"alert list":          {grant: shows},
 	"alert remove":        {grant: changes},
-	"alert set":           {grant: changes, flags: "name after warn-after leaderless-after repeat flapping"},
+	"alert set":           {grant: changes, flags: "..."},
 	"alert silence":       {grant: operates},
 	"alert test":          {grant: operates, flags: "every-node"},
 	"alert unsilence":     {grant: operates},
 
-	"backup add":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
+	"backup add":       {grant: changes, flags: "... ca-file", secret: "S3 secret key"},
 	"backup delete":    {grant: asks, flags: "dependents"},
 	"backup list":      {grant: confides, args: "JOB", flags: "sources backup"},
 	"backup ls":        {grant: confides, args: "JOB", flags: "source backup path key-file recursive"},
@@ -99,7 +94,7 @@ var offers = map[string]offer{
 	"backup remove":    {grant: destroys},
 	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "source backup path versions key-file resume overwrite"},
 	"backup run":       {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
-	"backup set":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
+	"backup set":       {grant: changes, flags: "... ca-file", secret: "S3 secret key, only with an access key"},
 	"backup status":    {grant: shows, flags: "uncovered"},
 	"backup unprotect": {grant: destroys},
 
@@ -191,10 +186,10 @@ var offers = map[string]offer{
 	"image snapshot list":     {grant: shows, noFile: true},
 	"image snapshot rollback": {grant: asks},
 
-	"key create": {grant: changes, flags: keyFlagNames, secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
+	"key create": {grant: changes, flags: "s3 ... configure inherit", secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},
 	"key revoke": {grant: takes("locks out the clients of the key permanently"), flags: "unlisted"},
-	"key set":    {grant: changes, flags: "owner expires bucket read-only data-only from uid gid create-in bypass-governance inherit clear"},
+	"key set":    {grant: changes, flags: "... inherit clear"},
 
 	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 
@@ -267,7 +262,7 @@ var offers = map[string]offer{
 	"snapshot list":            {grant: shows, flags: "space"},
 	"snapshot restore":         {grant: asks, flags: "to overwrite"},
 	"snapshot rollback":        {grant: asks, flags: "save-as"},
-	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace"},
+	"snapshot schedule add":    {grant: changes, flags: "... replace"},
 	"snapshot schedule list":   {grant: shows},
 	"snapshot schedule remove": {grant: asks, flags: "delete-snapshots"},
 

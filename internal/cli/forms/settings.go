@@ -36,7 +36,6 @@ var editors = map[string]editor{
 	"alert set":   {current: viaAdmin(alertValues)},
 	"backup set": {
 		current: viaAdmin(backupValues), names: 1, together: []string{"verify-every", "verify-parts"}, adjust: addAccessKey,
-		emptied: map[string]string{"exclude": "exclude=none", "node": "node=any", "bandwidth": "bandwidth=0"},
 	},
 	"bucket proxy set":        {current: viaAdmin(proxyValues), replaces: true},
 	"bucket retention set":    {current: viaAdmin(maxRetentionValues), replaces: true},
@@ -52,7 +51,7 @@ var editors = map[string]editor{
 	"image resize":            {current: imageValues(imageSizeValues), names: 1, replaces: true},
 	"key set": {
 		current: viaAdmin(keyValues), names: 1, together: []string{"uid", "gid"},
-		emptied: map[string]string{"bucket": "clear=bucket", "from": "clear=from", "uid": "clear=uid", "gid": "clear=uid", "create-in": "clear=create-in", "owner": "clear=owner", "expires": "expires=never"},
+		emptied: map[string]string{"bucket": "clear=bucket", "from": "clear=from", "uid": "clear=uid", "gid": "clear=uid", "create-in": "clear=create-in", "owner": "clear=owner"},
 	},
 	"metadata set": {current: metadataValues},
 	"pool set":     {current: poolValues, names: 1},
@@ -114,11 +113,7 @@ func alertValues(ctx context.Context, a *admin.Conn, _ console.Call) command.Set
 	if err != nil {
 		return nil
 	}
-	s := &conf.Settings
-	return command.AsFields(map[string]any{
-		"name": s.Name, "after": command.SpanFlag{Seconds: &s.After}, "warn-after": command.SpanFlag{Seconds: &s.WarnAfter}, "leaderless-after": command.SpanFlag{Seconds: &s.LeaderlessAfter},
-		"repeat": command.SpanFlag{Seconds: &s.Repeat}, "flapping": s.Flapping,
-	})
+	return schema.Alerts.Texts(&conf.Settings)
 }
 
 func receiverValues(ctx context.Context, a *admin.Conn, call console.Call) command.SettingValues {
@@ -135,13 +130,7 @@ func backupValues(ctx context.Context, a *admin.Conn, call console.Call) command
 	if err != nil {
 		return nil
 	}
-	return command.AsFields(map[string]any{
-		"public-key": j.PublicKeys, "every": command.SpanText(j.Every), "at": snapshotcmd.AtText(j.Schedule()), "time-zone": j.TimeZone, "keep": command.SpanText(j.Keep),
-		"keep-daily": j.KeepDaily, "keep-weekly": j.KeepWeekly, "keep-monthly": j.KeepMonthly, "exclude": j.Exclude,
-		"full-every": command.ExactSpan(j.FullEvery, "never"), "verify-every": command.ExactSpan(j.VerifyEvery, "never"), "verify-parts": j.VerifyParts,
-		"grace": command.ExactSpan(j.Grace, ""), "bandwidth": command.ExactSize(j.Bandwidth, ""), "node": j.Nodes,
-		"endpoint": j.Endpoint, "region": j.Region, "virtual-hosted": j.VirtualHosted, "access-key": j.AccessKey,
-	})
+	return schema.Jobs.Texts(&schema.Job{Settings: j.Settings, At: snapshotcmd.AtText(j.Schedule())})
 }
 
 // addAccessKey gives "backup set" the unchanged access key if the form has a new secret key for it.
@@ -247,17 +236,9 @@ func imageValues(of func(*client.ImageInfo) command.SettingValues) func(*choiceL
 func keyValues(ctx context.Context, a *admin.Conn, call console.Call) command.SettingValues {
 	all, _, _ := admin.ReadS3Keys(ctx, a)
 	for _, k := range all {
-		if k.Name != call.Args[0] && k.AccessKey != call.Args[0] {
-			continue
+		if k.Name == call.Args[0] || k.AccessKey == call.Args[0] {
+			return schema.S3Keys.Texts(&schema.S3Key{S3Key: k})
 		}
-		values := command.AsFields(map[string]any{
-			"bucket": k.Buckets, "read-only": k.ReadOnly, "data-only": k.DataOnly, "from": texts(k.From), "uid": "", "gid": "",
-			"create-in": k.CreateIn, "bypass-governance": k.BypassGovernance, "owner": k.Owner, "expires": keycmd.TimeOrNever(k.Expires),
-		})
-		if cred, asOwner := k.Cred(); !asOwner {
-			values["uid"], values["gid"] = fmt.Sprint(cred.UID), fmt.Sprint(cred.GID)
-		}
-		return values
 	}
 	if k, _ := keycmd.FindClientKey(ctx, a, call.Args[0]); k != nil {
 		return keycmd.KeyDetailSettings(k.Owner, k.Expires)
@@ -369,7 +350,7 @@ func scheduleValues(ctx context.Context, a *admin.Conn, call console.Call) comma
 	if err != nil {
 		return nil
 	}
-	return command.SettingValues{"VOLUME:/PATH|IMAGE": s.Source(), "every": command.SpanText(s.Every), "keep": command.SpanText(s.Keep), "at": snapshotcmd.AtText(&s), "time-zone": s.TimeZone}
+	return merged(command.SettingValues{"VOLUME:/PATH|IMAGE": s.Source()}, schema.Schedules.Texts(&schema.Schedule{Schedule: s, At: snapshotcmd.AtText(&s)}))
 }
 
 func lunValues(l *choiceLookup) command.SettingValues {

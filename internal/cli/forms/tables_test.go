@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/internal/cli/command"
+	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
@@ -25,7 +26,7 @@ func find(t *testing.T, name string) *cobra.Command {
 }
 
 // samples has valid texts for all settings. A setting with its own syntax may need another one.
-var samples = []string{"true", "3", "7MiB", "7m", "192.0.2.7", "192.0.2.7:3260", "governance:7d", "veto files=/7/", "0700"}
+var samples = []string{"true", "false", "3", "7MiB", "7m", "192.0.2.7", "192.0.2.7:3260", "governance:7d", "veto files=/7/", "0700"}
 
 // submit sends one field of a form to its command, and returns the changes that the command reads.
 func submit(name string, was map[string]string, flag, text string) (field.Changes, error) {
@@ -61,7 +62,7 @@ func checkTable[T any](t *testing.T, checked map[*field.Field]bool, table field.
 		}
 		c, form := find(t, name), offered()[name]
 		for _, row := range rows {
-			if f := c.Flag(row.Flag); f == nil || command.RowOf(f) != row || !strings.HasPrefix(f.Usage, row.Help) {
+			if f := c.Flag(row.Flag); f == nil || command.RowOf(f) != row || !strings.HasPrefix(strings.TrimPrefix(f.Usage, "with --s3: "), row.Help) {
 				t.Errorf("%s lacks the flag --%s", name, row.Flag)
 				continue
 			}
@@ -69,8 +70,9 @@ func checkTable[T any](t *testing.T, checked map[*field.Field]bool, table field.
 				t.Errorf("the form of %s lacks the field %s", name, row.Flag)
 			}
 			var changed *T
+			together := slices.Contains(editors[name].together, row.Flag) // the form also sends the others
 			for _, text := range slices.Concat(row.Choices, samples) {
-				if given, err := submit(name, was, row.Flag, text); err == nil && len(given) == 1 && !reflect.DeepEqual(table.New(given), initial) {
+				if given, err := submit(name, was, row.Flag, text); err == nil && (len(given) == 1 || together) && !reflect.DeepEqual(table.New(given), initial) {
 					changed = table.New(given)
 					break
 				}
@@ -91,13 +93,21 @@ func checkTable[T any](t *testing.T, checked map[*field.Field]bool, table field.
 func TestEverySettingOfEveryTableIsAFlagAndAFieldOfAForm(t *testing.T) {
 	checked := map[*field.Field]bool{}
 	checkTable(t, checked, schema.Addresses, "address add", "address set")
+	checkTable(t, checked, schema.Alerts, "", "alert set")
 	checkTable(t, checked, schema.Buckets, "bucket create", "bucket set")
+	checkTable(t, checked, schema.ClientKeys, "key create", "")
 	checkTable(t, checked, schema.ExportRules, "export add", "export set")
 	checkTable(t, checked, schema.Exports, "export add", "export set")
 	checkTable(t, checked, schema.IOLimits, "", "image limit")
+	checkTable(t, checked, schema.Jobs, "backup add", "backup set")
 	checkTable(t, checked, schema.LUNs, "target lun add", "target lun set")
 	checkTable(t, checked, schema.Pools, "pool create", "pool set")
 	checkTable(t, checked, schema.Quotas, "", "quota set")
+	for _, kind := range []string{alert.Mail, alert.Webhook, alert.Program, alert.Heartbeat} {
+		checkTable(t, checked, schema.ReceiversOf(kind), "alert add "+kind, "alert edit")
+	}
+	checkTable(t, checked, schema.S3Keys, "key create", "key set")
+	checkTable(t, checked, schema.Schedules, "snapshot schedule add", "")
 	checkTable(t, checked, schema.Scrubs, "", "scrub set")
 	checkTable(t, checked, schema.ShareParameters, "share add", "share set")
 	checkTable(t, checked, schema.Shares, "share add", "share set")

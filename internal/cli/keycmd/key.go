@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/cli/s3cmd"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -100,8 +101,8 @@ func runKeyList(ctx context.Context, inv *command.Invocation, a *admin.Conn, all
 	}
 	t := table.New("name", "id", "created", "by", "owner", "last-used", "expires", "may").WithHidden("editable")
 	for _, k := range entries {
-		created, editable := map[bool]string{true: TimeOrNever(k.Created)}[!k.Created.IsZero()], k.Revoked.IsZero() && !strings.HasPrefix(k.Name, "node:")
-		t.Add(k.Name, k.ID, created, k.By, k.Owner, TimeOrNever(k.LastUsed), TimeOrNever(k.Expires), k.rights, map[bool]string{true: k.Name}[editable])
+		created, editable := map[bool]string{true: field.FormatTime(k.Created)}[!k.Created.IsZero()], k.Revoked.IsZero() && !strings.HasPrefix(k.Name, "node:")
+		t.Add(k.Name, k.ID, created, k.By, k.Owner, field.FormatTime(k.LastUsed), field.FormatTime(k.Expires), k.rights, map[bool]string{true: k.Name}[editable])
 	}
 	inv.PrintTable(t)
 	return nil

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,20 +14,21 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/report"
 )
 
 type keyOptions struct {
-	admin.KeyOptions
-	from    []string
-	output  string
-	details keyDetailFlags
-	s3      s3KeyOptions
+	given  field.Changes
+	key    *schema.ClientKey // of an S3 key, it has the settings that both kinds have
+	output string
+	s3     s3KeyOptions
 }
 
 func newKeyCreateCmd(inv *command.Invocation) *cobra.Command {
-	var o keyOptions
+	o := keyOptions{given: field.Changes{}}
 	c := &cobra.Command{
 		Use: "create NAME", Short: "create a key for a client file or for S3",
 		Long: `Creates a key and writes it to the client file NAME.toml. The private key is
@@ -55,74 +55,55 @@ key, and the rights of an S3 key.
   ashlar key create team --s3 --create-in main:/buckets --uid 2001 --gid 2001`,
 		Args: command.Args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, names []string) error {
-			if o.Owner = o.details.owner; !c.Flags().Changed("owner") {
-				o.Owner = inv.UserName()
+			if o.key = schema.ClientKeys.New(o.given); !o.given.Has("owner") {
+				o.key.Owner = inv.UserName()
 			}
-			if err := o.check(names[0]); err != nil {
+			if err := checkClientKey(names[0], o.key); err != nil {
 				return err
 			}
-			if err := o.s3.check(inv, c); err != nil {
+			if err := o.s3.check(inv, c, o.given); err != nil {
 				return err
 			}
-			if !o.s3.enabled && !o.Admin && !o.AllVolumes && len(o.Volumes)+len(o.Images) == 0 {
+			if k := o.key; !o.s3.enabled && !k.Admin && !k.AllVolumes && len(k.Volumes)+len(k.Images) == 0 {
 				return cmderr.Usagef("a key needs a scope; give --volume VOLUME, --images POOL, --all-volumes or --admin")
 			}
 			return inv.Admin(func(a *admin.Conn) error { return runKeyCreate(c.Context(), inv, a, names[0], &o) })
 		},
 	}
-	f := c.Flags()
-	f.StringSliceVar(&o.Volumes, "volume", nil, "allow the key to use this volume; may be repeated")
-	f.BoolVar(&o.AllVolumes, "all-volumes", false, "allow the key to use all present and future volumes and images")
-	f.StringSliceVar(&o.Images, "images", nil, "allow the key to use the images of this pool; may be repeated")
-	f.BoolVar(&o.Provision, "provision", false, "also allow managing images and directory quotas, in only the listed pools and volumes")
-	f.BoolVar(&o.ReadOnly, "read-only", false, "allow only reads")
-	f.BoolVar(&o.Squash, "squash", false, "map root to nobody, like root_squash in NFS, and have the masters enforce file permissions")
-	f.StringSliceVar(&o.from, "from", nil, "accept the key only from this address or network; may be repeated (default: any address)")
-	f.BoolVar(&o.Admin, "admin", false, "allow everything, including administration")
-	f.BoolVar(&o.Encrypt, "encrypt", false, "always encrypt this client's data in transit, regardless of \"ashlar trust encrypt\"")
-	f.StringVarP(&o.output, "output", "o", "", "file to write, or - for standard output (default NAME.toml, or - with --s3)")
-	o.details.add(f, " (default: you)")
+	inv.AddCreateFlags(c, o.given, schema.ClientKeys.Fields, schema.S3Keys.Fields)
+	c.Flags().StringVarP(&o.output, "output", "o", "", "file to write, or - for standard output (default NAME.toml, or - with --s3)")
 	o.s3.addFlags(inv, c)
 	inv.CompleteFlag(c, "images", completeImagePools(inv))
 	inv.CompleteFlag(c, "volume", inv.CompleteVolumeNames)
 	return c
 }
 
-// check refuses what is wrong whatever the cluster has, and fills in the address ranges.
-func (o *keyOptions) check(name string) error {
+// checkClientKey refuses settings that are wrong in every cluster.
+func checkClientKey(name string, k *schema.ClientKey) error {
 	if !config.ValidName(name) {
 		return cmderr.Usagef("invalid key name %q: %s", name, config.NameRule)
 	}
-	if o.Provision && (o.Admin || o.ReadOnly || o.Squash || len(o.Volumes)+len(o.Images) == 0) {
+	if k.Provision && (k.Admin || k.ReadOnly || k.Squash || len(k.Volumes)+len(k.Images) == 0) {
 		return cmderr.Usagef("--provision needs --images or --volume, and cannot be combined with --admin, --read-only or --squash")
 	}
-	if o.AllVolumes && len(o.Volumes)+len(o.Images) > 0 {
+	if k.AllVolumes && len(k.Volumes)+len(k.Images) > 0 {
 		return cmderr.Usagef("--all-volumes cannot be combined with --volume or --images")
 	}
-	if len(o.Images) > 0 && o.Squash {
+	if len(k.Images) > 0 && k.Squash {
 		return cmderr.Usagef("--images cannot be combined with --squash, because images are owned by root")
 	}
-	if len(o.Volumes)+len(o.Images) > admin.KeyVolumesMax || len(o.from) > admin.KeyRangesMax {
+	if len(k.Volumes)+len(k.Images) > admin.KeyVolumesMax || len(k.From) > admin.KeyRangesMax {
 		return cmderr.Usagef("too many restrictions: a key can list at most %d volumes and pools, and %d address ranges", admin.KeyVolumesMax, admin.KeyRangesMax)
 	}
-	return cmp.Or(o.parseFrom(), o.parseExpiry())
-}
-
-func (o *keyOptions) parseExpiry() (err error) {
-	o.Expires, err = o.details.expiry(time.Now())
-	return err
-}
-
-func (o *keyOptions) parseFrom() error {
-	for _, s := range o.from {
-		s = strings.TrimSpace(s)
-		p, ok := command.ParseAddressOrNetwork(s)
-		if !ok {
-			return cmderr.Usagef("invalid --from %q: must be an IP address, or a network such as 10.0.0.0/8", s)
-		}
-		o.From = append(o.From, p)
-	}
 	return nil
+}
+
+// untilText continues the rights of a key with its expiry.
+func untilText(expires time.Time) string {
+	if expires.IsZero() {
+		return ""
+	}
+	return ", until " + field.FormatTime(expires)
 }
 
 func runKeyCreate(ctx context.Context, inv *command.Invocation, a *admin.Conn, name string, o *keyOptions) (err error) {
@@ -147,7 +128,7 @@ func runKeyCreate(ctx context.Context, inv *command.Invocation, a *admin.Conn, n
 	if o.s3.enabled {
 		return runS3KeyCreate(ctx, inv, a, name, file, o)
 	}
-	info, text, err := a.CreateKey(ctx, name, o.KeyOptions)
+	info, text, err := a.CreateKey(ctx, name, *o.key.Options())
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -17,6 +16,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/s3cmd"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -52,113 +53,98 @@ terminal or standard input.
 
 `
 
-// The flags of "key create" that apply to only one kind of key.
-var (
-	s3KeyFlags     = []string{"bucket", "data-only", "configure", "inherit", "uid", "gid", "create-in", "bypass-governance", "access-key", "secret-file"}
-	clientKeyFlags = []string{"volume", "all-volumes", "images", "provision", "squash", "admin", "encrypt"}
-)
-
 // s3KeyOptions are the flags of "key create" for an S3 key.
 type s3KeyOptions struct {
-	enabled    bool
-	key        admin.S3Key
-	inherit    bool
-	uid, gid   string
-	secretFile string
-	secret     string
+	enabled, configure, inherit bool
+	secretFile                  string
+	key                         *schema.S3Key
 }
 
 func (o *s3KeyOptions) addFlags(inv *command.Invocation, c *cobra.Command) {
+	for _, row := range schema.S3Keys.OfCreate() {
+		c.Flag(row.Flag).Usage = "with --s3: " + c.Flag(row.Flag).Usage
+	}
 	f := c.Flags()
 	f.BoolVar(&o.enabled, "s3", false, "create an access key and a secret for the S3 API")
-	f.StringArrayVar(&o.key.Buckets, "bucket", nil, "with --s3: allow `BUCKET[/PREFIX]`, or '*' for all buckets; may be repeated")
-	f.BoolVar(&o.key.DataOnly, "data-only", false, "with --s3: allow using objects, but not configuring buckets; this is the default")
-	f.BoolVar(&o.key.Configure, "configure", false, "with --s3: also allow configuring the listed buckets, which includes publishing and locking them")
+	f.BoolVar(&o.configure, "configure", false, "with --s3: also allow configuring the listed buckets, which includes publishing and locking them")
 	f.BoolVar(&o.inherit, "inherit", false, "with --s3: take over the buckets and policy rights of earlier keys with this name")
-	f.StringVar(&o.uid, "uid", "", "with --s3: act as this numeric user `ID` (default: the owner of the bucket's directory)")
-	f.StringVar(&o.gid, "gid", "", "with --s3: act as this numeric group `ID`; required with --uid")
-	f.StringVar(&o.key.CreateIn, "create-in", "", "with --s3: allow creating buckets, as directories in `VOLUME:/PATH`")
-	f.BoolVar(&o.key.BypassGovernance, "bypass-governance", false, "with --s3: allow deleting objects that are under governance retention")
-	f.StringVar(&o.key.AccessKey, "access-key", "", "with --s3: use this existing access key `ID` and its secret")
 	f.StringVar(&o.secretFile, "secret-file", "", "with --access-key: read the secret from this file")
 	inv.CompleteFlag(c, "bucket", s3cmd.CompleteBuckets(inv))
 }
 
-// check refuses flags that are wrong in every cluster, completes the key, and reads its secret.
-func (o *s3KeyOptions) check(inv *command.Invocation, c *cobra.Command) (err error) {
-	wrong, reason := s3KeyFlags, "requires --s3"
-	if o.enabled {
-		wrong, reason = clientKeyFlags, "cannot be combined with --s3"
-	}
-	for _, name := range wrong {
-		if c.Flags().Changed(name) {
-			return cmderr.Usagef("--%s %s", name, reason)
+// checkKind refuses the flags that apply only to the other kind of key.
+func (o *s3KeyOptions) checkKind(c *cobra.Command, given field.Changes) error {
+	for _, row := range command.Rows(c) {
+		switch {
+		case !given.Has(row.Flag):
+		case o.enabled && schema.S3Keys.ByFlag(row.Flag) == nil:
+			return cmderr.Usagef("--%s cannot be combined with --s3", row.Flag)
+		case !o.enabled && schema.ClientKeys.ByFlag(row.Flag) == nil:
+			return cmderr.Usagef("--%s requires --s3", row.Flag)
 		}
 	}
-	switch {
-	case !o.enabled:
-		return nil
-	case len(o.key.Buckets) == 0 && o.key.CreateIn == "":
+	for _, flag := range []string{"configure", "inherit", "secret-file"} {
+		if !o.enabled && c.Flags().Changed(flag) {
+			return cmderr.Usagef("--%s requires --s3", flag)
+		}
+	}
+	return nil
+}
+
+// check refuses flags that are wrong in every cluster, completes the key, and reads its secret.
+func (o *s3KeyOptions) check(inv *command.Invocation, c *cobra.Command, given field.Changes) error {
+	switch err := o.checkKind(c, given); {
+	case err != nil || !o.enabled:
+		return err
+	case !given.Has("bucket", "create-in"):
 		return cmderr.Usagef("--s3 requires --bucket or --create-in; use --bucket '*' to allow all buckets")
-	case o.secretFile != "" && o.key.AccessKey == "":
+	case o.secretFile != "" && !given.Has("access-key"):
 		return cmderr.Usagef("--secret-file requires --access-key")
 	}
-	if err := o.parseRights(inv, c); err != nil {
+	if err := completeRights(inv, c, given, o.configure); err != nil {
 		return err
 	}
+	o.key = schema.S3Keys.New(given)
+	o.key.Configure = !o.key.DataOnly
 	prompt := ""
 	if o.key.AccessKey != "" {
 		prompt = "secret for " + o.key.AccessKey
 	}
 	secret, err := inv.ReadSecret(o.secretFile, S3SecretEnv, prompt)
-	o.secret = string(secret)
+	o.key.SecretKey = string(secret)
 	return err
 }
 
-// parseRights completes the key from the flags that "key create" and "key set" share.
-func (o *s3KeyOptions) parseRights(inv *command.Invocation, c *cobra.Command) (err error) {
-	switch dataOnly, configure := c.Flags().Changed("data-only"), c.Flags().Changed("configure"); {
-	case dataOnly && configure && o.key.DataOnly == o.key.Configure:
+// completeRights checks the rights of an S3 key that "key create" or "key set" is given. It turns --configure
+// into --data-only, and a local path into VOLUME:/PATH.
+func completeRights(inv *command.Invocation, c *cobra.Command, given field.Changes, configure bool) error {
+	k := schema.S3Keys.New(given)
+	switch {
+	case given.Has("data-only") && c.Flags().Changed("configure") && k.DataOnly == configure:
 		return cmderr.Usagef("--data-only and --configure contradict each other; give one of them")
-	case o.key.DataOnly && o.key.CreateIn != "":
+	case given.Has("data-only") && k.DataOnly && k.CreateIn != "":
 		return cmderr.Usagef("--data-only cannot be combined with --create-in, because a key may configure the buckets that it creates")
-	case dataOnly:
-		o.key.Configure = !o.key.DataOnly
-	}
-	if (o.uid == "") != (o.gid == "") {
+	case given.Has("uid") != given.Has("gid"):
 		return cmderr.Usagef("--uid and --gid must be given together")
 	}
-	for _, entry := range o.key.Buckets {
+	for _, entry := range k.Buckets {
 		if entry != admin.AllBuckets && strings.HasSuffix(entry, "*") {
 			return cmderr.Usagef("invalid --bucket %q: wildcards are not supported; write a prefix without *, such as backups/host1/", entry)
 		}
 	}
-	if o.key.UID, err = parseUnixID("uid", o.uid); err != nil {
-		return err
-	}
-	if o.key.GID, err = parseUnixID("gid", o.gid); err != nil {
-		return err
-	}
-	if o.key.CreateIn != "" {
-		dir, err := command.LocateDirectory(inv, o.key.CreateIn)
-		if err != nil {
+	if c.Flags().Changed("configure") {
+		if err := given.Add(schema.S3Keys.ByFlag("data-only"), strconv.FormatBool(!configure)); err != nil {
 			return err
 		}
-		o.key.CreateIn = dir.Volume + ":/" + dir.Name
 	}
-	return nil
-}
-
-// parseUnixID reads the value of --uid or --gid. It returns nil for an absent flag.
-func parseUnixID(flag, value string) (*uint32, error) {
-	if value == "" {
-		return nil, nil
+	if k.CreateIn == "" {
+		return nil
 	}
-	n, err := strconv.ParseUint(value, 10, 32)
-	if err != nil || n == math.MaxUint32 {
-		return nil, cmderr.Usagef("invalid --%s %q: must be a number from 0 to %d", flag, value, uint32(math.MaxUint32-1))
+	dir, err := command.LocateDirectory(inv, k.CreateIn)
+	if err != nil {
+		return err
 	}
-	return new(uint32(n)), nil
+	return given.Add(schema.S3Keys.ByFlag("create-in"), dir.Volume+":/"+dir.Name)
 }
 
 // runS3KeyCreate creates an S3 key. It writes the credentials to file, or prints them if that is "-".
@@ -167,9 +153,9 @@ func runS3KeyCreate(ctx context.Context, inv *command.Invocation, a *admin.Conn,
 	if err != nil {
 		return err
 	}
-	k := &o.s3.key
-	k.Name, k.ReadOnly, k.From, k.Owner, k.Expires = name, o.ReadOnly, o.From, o.Owner, o.Expires
-	secret, err := a.CreateS3Key(ctx, k, o.s3.secret)
+	k := &o.s3.key.S3Key
+	k.Name, k.ReadOnly, k.From, k.Owner, k.Expires = name, o.key.ReadOnly, o.key.From, o.key.Owner, o.key.Expires
+	secret, err := a.CreateS3Key(ctx, k, o.s3.key.SecretKey)
 	if err != nil {
 		return err
 	}
@@ -317,7 +303,7 @@ func listS3Keys(ctx context.Context, a *admin.Conn, withRevoked bool) ([]keyEntr
 	for _, r := range revoked {
 		if r.S3 {
 			k := admin.Key{Name: r.Name, ID: r.ID, Volumes: []string{}, From: []netip.Prefix{}, Revoked: r.Revoked.Local(), LastUsed: uses[r.ID]}
-			entries = append(entries, keyEntry{k, &s3KeyEntry{AccessKey: r.ID, Buckets: []string{}}, "nothing: revoked " + TimeOrNever(r.Revoked)})
+			entries = append(entries, keyEntry{k, &s3KeyEntry{AccessKey: r.ID, Buckets: []string{}}, "nothing: revoked " + field.FormatTime(r.Revoked)})
 		}
 	}
 	return entries, err

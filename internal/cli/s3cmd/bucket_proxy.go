@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -67,7 +68,7 @@ func parseProxies(words []string) (networks []netip.Prefix, _ error) {
 		return nil, nil
 	}
 	for _, word := range words {
-		p, ok := command.ParseAddressOrNetwork(word)
+		p, ok := field.ParseNetwork(word)
 		if !ok {
 			return nil, cmderr.Usagef("invalid proxy %q: must be an IP address, or a network such as 10.0.1.0/28", word)
 		}

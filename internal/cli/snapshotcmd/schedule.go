@@ -19,6 +19,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/imagecmd"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/schedule"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -57,12 +59,12 @@ func scheduleOwners(ctx context.Context, inv *command.Invocation, list []listedS
 }
 
 type scheduleOptions struct {
-	every, keep, at, zone string
-	replace, force        bool
+	given          field.Changes
+	replace, force bool
 }
 
 func newScheduleAddCmd(inv *command.Invocation) *cobra.Command {
-	var o scheduleOptions
+	o := scheduleOptions{given: field.Changes{}}
 	c := &cobra.Command{
 		Use: "add NAME VOLUME:/PATH|IMAGE --every TIME --keep TIME", Short: "add a snapshot schedule for a volume or an image",
 		Long: `Adds a schedule, which takes one snapshot now and one at each scheduled time.
@@ -96,28 +98,21 @@ command lists them and needs --force.
 		},
 		RunE: func(c *cobra.Command, a []string) error { return o.add(c.Context(), inv, a[0], a[1]) },
 	}
+	inv.AddCreateFlags(c, o.given, schema.Schedules.Fields)
 	f := c.Flags()
-	f.StringVar(&o.every, "every", "", "interval between snapshots; it must divide a day evenly (15m, 6h) or be whole days (1d, 2w)")
-	f.StringVar(&o.keep, "keep", "", "how long to keep each snapshot, such as 36h, 30d, 8w or 1y")
-	f.StringVar(&o.at, "at", "00:00", "time of day to align the schedule to, such as 22:30; for weekly schedules also a day, as in \"sun 22:30\" (Monday if omitted)")
-	f.StringVar(&o.zone, "time-zone", "UTC", "time zone of --at, such as Europe/Berlin")
 	f.BoolVar(&o.replace, "replace", false, "change an existing schedule; omitted flags return to their defaults, and --keep also applies to its snapshots")
 	f.BoolVar(&o.force, "force", false, "with --replace: accept that a shorter retention deletes existing snapshots")
 	return c
 }
 
 func (o *scheduleOptions) add(ctx context.Context, inv *command.Invocation, name, source string) (err error) {
-	if o.every == "" || o.keep == "" {
+	if !o.given.Has("every") || !o.given.Has("keep") {
 		return cmderr.Usagef("--every and --keep are required, as in --every 1h --keep 2d")
 	}
-	s := admin.Schedule{Name: name, TimeZone: o.zone}
-	if s.Every, err = command.ParseSeconds(o.every); err != nil {
-		return cmderr.Usagef("invalid --every: %v", err)
-	}
-	if s.Keep, err = command.ParseSeconds(o.keep); err != nil {
-		return cmderr.Usagef("invalid --keep: %v", err)
-	}
-	if s.Offset, err = ParseAt(o.at, s.Every); err != nil {
+	settings := schema.Schedules.New(o.given)
+	s := settings.Schedule
+	s.Name = name
+	if s.Offset, err = ParseAt(settings.At, s.Every); err != nil {
 		return err
 	}
 	if path.IsAbs(source) || strings.HasPrefix(source, ".") {
@@ -232,9 +227,9 @@ func printSchedules(inv *command.Invocation, all []schedule.Info) error {
 	snapshots := table.New("snapshot", "taken")
 	for _, i := range all {
 		keep := table.Seconds(float64(i.Keep), command.SpanText(i.Keep))
-		t.Add(table.Ref(table.Schedule, i.Name), i.Source(), TimesText(&i.Schedule), keep, i.Kept, command.LocalTime(i.Last), command.LocalTime(i.Next), table.StateOf(i.State))
+		t.Add(table.Ref(table.Schedule, i.Name), i.Source(), TimesText(&i.Schedule), keep, i.Kept, field.FormatTime(i.Last), field.FormatTime(i.Next), table.StateOf(i.State))
 		for _, s := range i.Snapshots {
-			snapshots.Add(s.Name, command.LocalTime(s.Taken))
+			snapshots.Add(s.Name, field.FormatTime(s.Taken))
 		}
 	}
 	inv.PrintTable(t)

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -244,7 +245,7 @@ func listVolumeSnapshots(ctx context.Context, inv *command.Invocation, volumes [
 		if !isSchedule {
 			owner = strings.Replace(s.Owner, "/", " ", 1)
 		}
-		row := []any{s.String(), command.LocalTime(s.Created), s.Files, table.Size(s.Bytes), cmp.Or(owner, "an administrator")}
+		row := []any{s.String(), field.FormatTime(s.Created), s.Files, table.Size(s.Bytes), cmp.Or(owner, "an administrator")}
 		if space {
 			row = append(row, table.Size(*s.FreesAtMost))
 		}

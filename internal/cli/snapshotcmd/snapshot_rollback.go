@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/cli/inuse"
 	"github.com/ashlarfs/ashlar/internal/cli/restore"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -131,7 +132,7 @@ func confirmRollback(ctx context.Context, inv *command.Invocation, s client.Volu
 	}
 	hosts, _ := inuse.Effects(ctx, inv, inuse.Below(command.NewVolumePath(s.Volume, ".")), "gets its earlier contents") // the refusal stands without them
 	return &cmderr.Unconfirmed{
-		Err:    inuse.WithEffects(command.Failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s%s", s.Volume, command.LocalTime(s.Created), also), hosts),
+		Err:    inuse.WithEffects(command.Failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s%s", s.Volume, field.FormatTime(s.Created), also), hosts),
 		Advice: fmt.Sprintf("`ashlar snapshot diff %s` lists the changed files; first stop the programs that use the volume", s), Flags: flags,
 	}
 }

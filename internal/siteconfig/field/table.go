@@ -82,6 +82,11 @@ func (t Table[T]) Texts(record *T) map[string]string {
 	return texts
 }
 
+// Only returns the table without the rows for other flags than the given ones.
+func (t Table[T]) Only(flags ...string) Table[T] {
+	return Table[T]{slices.DeleteFunc(slices.Clone(t.Fields), func(f *Field) bool { return f.Flag != "" && !slices.Contains(flags, f.Flag) })}
+}
+
 // OfCreate returns the rows for the flags of a command that creates an object.
 func (fs Fields) OfCreate() Fields { return fs.flagsWithout(SetOnly) }
 

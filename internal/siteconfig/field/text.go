@@ -3,6 +3,7 @@ package field
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strconv"
@@ -188,4 +189,31 @@ func FormatDuration(d time.Duration) (text string) {
 		text += d.String()
 	}
 	return text
+}
+
+// FormatTime formats a time in the local zone, and the zero time as "never".
+func FormatTime(t time.Time) string {
+	if t.IsZero() {
+		return "never"
+	}
+	return t.Local().Format(time.DateTime)
+}
+
+// ParseTime reads a date, with or without a time of day.
+func ParseTime(text string, zone *time.Location) (_ time.Time, ok bool) {
+	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime, time.RFC3339} {
+		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// ParseNetwork parses a network, or an address as the network that has only that address.
+func ParseNetwork(s string) (p netip.Prefix, ok bool) {
+	p, err := netip.ParsePrefix(s)
+	if a, aerr := netip.ParseAddr(s); aerr == nil {
+		p, err = a.Unmap().Prefix(a.Unmap().BitLen())
+	}
+	return p.Masked(), err == nil && !p.Addr().Is4In6()
 }

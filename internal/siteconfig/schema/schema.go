@@ -16,6 +16,8 @@ var All = slices.Concat(
 	Addresses.Fields, Zones.Fields,
 	Exports.Fields, ExportRules.Fields, Shares.Fields, ShareParameters.Fields, Buckets.Fields,
 	Targets.Fields, LUNs.Fields, IOLimits.Fields,
+	ClientKeys.Fields, S3Keys.Fields,
+	Schedules.Fields, Jobs.Fields, Alerts.Fields, Receivers.Fields,
 )
 
 // words converts constants to the Choices of a row.

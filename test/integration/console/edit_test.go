@@ -35,7 +35,7 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 		{"access", "key/set", "--expires", "never", "90d", "key set app --expires 90d"},
 		{"access", "console/user/set", "--role", "viewer", "operator", "console user set carol --role operator"},
 		{"volumes", "volume/set", "--rename", "main", "", ""},
-		{"volumes", "snapshot/schedule/add", "--keep", "1w", "2w", "snapshot schedule add nightly main:/ --at 22:30 --every 1d --keep 2w --replace --time-zone UTC"},
+		{"volumes", "snapshot/schedule/add", "--keep", "7d", "2w", "snapshot schedule add nightly main:/ --at 22:30 --every 1d --keep 2w --replace --time-zone UTC"},
 		{"trash", "trash/set", "--keep", "1d", "3d", "trash set main --keep 3d"},
 		{"pools", "pool/set", "--repair-bandwidth", "200MiB", "50MiB", "pool set default --repair-bandwidth 50MiB"},
 		{"disks", "scrub/set", "--every", "30d", "2w", "scrub set --every 2w"},
