@@ -120,6 +120,9 @@ func (f *fakeServer) serve(s sockets) {
 		}
 		return &wire.Empty{}, ctx.Err()
 	})
+	f.handle((&wire.MeasureLayer{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
+		return &wire.LayerSize{}, nil // an empty layer is merged upwards
+	})
 	f.serveSeals()
 	f.serveFootprints(func(wire.DeletedLayer) wire.Footprint { return wire.Footprint{Bytes: 10 << 30, Files: 1} })
 	for _, m := range []wire.Message{&wire.Cut{}, &wire.MeasureLayer{}, &wire.MergeDown{}, &wire.GetDiskPositions{}, &wire.OpenDisk{}, &wire.CheckReplica{}, &wire.SalvageLayers{}, &wire.ListColdLayers{}, &wire.MeasureFootprints{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}, &wire.ListTargetSessions{}, &wire.GetEncryption{}} {
