@@ -51,20 +51,20 @@ func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
 		}
 		for i := range r.List {
 			t := &r.List[i]
-			x := ExportClient{ID: t.ID, At: t.At, Gateway: strings.TrimPrefix(t.HostName, state.ExportSessions), OpenFiles: int(t.Opens), LockedFiles: int(t.Locked)}
+			x := ExportClient{ID: t.ID, At: t.At, Gateway: strings.TrimPrefix(t.GatewayName, state.ExportSessions), OpenFiles: int(t.Opens), LockedFiles: int(t.Locked)}
 			x.Delegations = int(delegations[i])
 			x.Protocol, x.From, _ = strings.Cut(t.Label, " ")
-			x.LeaseExpired = lapses[t.Turn]
+			x.LeaseExpired = lapses[t.ClientEpoch]
 			all, from = append(all, x), t.ID+1
 		}
 	}
 }
 
 // countDelegations returns how many delegations each client holds.
-func (c *Conn) countDelegations(ctx context.Context, clients []wire.TenantStatus) ([]uint32, error) {
+func (c *Conn) countDelegations(ctx context.Context, clients []wire.NFSClientStatus) ([]uint32, error) {
 	var m wire.CountDelegations
 	for i := range clients {
-		m.Tenants = append(m.Tenants, clients[i].ID)
+		m.NFSClients = append(m.NFSClients, clients[i].ID)
 	}
 	var r wire.DelegationCounts
 	if err := c.wire().Call(ctx, &m, &r); err != nil {
@@ -76,28 +76,28 @@ func (c *Conn) countDelegations(ctx context.Context, clients []wire.TenantStatus
 }
 
 // listClientRecords returns one page of NFS client records.
-func (c *Conn) listClientRecords(ctx context.Context, from ashlar.SessionID) (r wire.TenantList, err error) {
+func (c *Conn) listClientRecords(ctx context.Context, from ashlar.SessionID) (r wire.NFSClientList, err error) {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
 	err = c.wire().WithSession(ctx, func(s *masterconn.Conn) error {
-		return s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListTenants{From: from, Count: true}, &r)
+		return s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListNFSClients{From: from, Count: true}, &r)
 	})
 	return r, err
 }
 
 // listLapses returns when the leases of unresponsive NFS clients expired.
-func (c *Conn) listLapses(ctx context.Context) (map[wire.Turn]time.Time, error) {
+func (c *Conn) listLapses(ctx context.Context) (map[wire.ClientEpoch]time.Time, error) {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
-	all := map[wire.Turn]time.Time{}
+	all := map[wire.ClientEpoch]time.Time{}
 	err := c.wire().WithSession(ctx, func(s *masterconn.Conn) error {
 		for from := ashlar.SessionID(0); ; {
-			var r wire.LapseList
-			if err := s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListLapses{From: from}, &r); err != nil || len(r.List) == 0 {
+			var r wire.NFSExpiries
+			if err := s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListNFSExpiries{From: from}, &r); err != nil || len(r.List) == 0 {
 				return err
 			}
 			for _, l := range r.List {
-				all[l.Turn], from = time.Unix(0, l.Since).UTC(), l.ID+1
+				all[l.ClientEpoch], from = time.Unix(0, l.Since).UTC(), l.ID+1
 			}
 		}
 	})
@@ -124,15 +124,15 @@ func evict(ctx context.Context, s *masterconn.Conn, id ashlar.SessionID) error {
 	ask := func(ctx context.Context, body, reply wire.Message) error {
 		return s.DoIn(ctx, session, ashlar.Cred{Checked: true}, body, reply)
 	}
-	var t wire.Tenant
+	var t wire.NFSClient
 	for err = ashlar.Busy; errors.Is(err, ashlar.Busy); {
-		if err = ask(ctx, &wire.FindTenant{ID: id, Want: true}, &t); err == nil {
-			err = ask(ctx, &wire.TakeTenant{At: t.At, Name: t.Name}, &t)
+		if err = ask(ctx, &wire.FindNFSClient{ID: id, Want: true}, &t); err == nil {
+			err = ask(ctx, &wire.TakeNFSClient{At: t.At, Name: t.Name}, &t)
 		}
 	}
-	ctx = masterconn.For(ctx, &masterconn.Acting{Host: session, Tenancy: wire.Tenancy{Turn: t.Turn}})
-	for gone := new(wire.TenantAnswer); err == nil && !gone.Yes; {
-		err = ask(ctx, &wire.ClearTenant{Forget: true}, gone)
+	ctx = masterconn.For(ctx, &masterconn.Acting{Gateway: session, OnBehalf: wire.OnBehalf{ClientEpoch: t.ClientEpoch}})
+	for gone := new(wire.NFSClientAnswer); err == nil && !gone.Yes; {
+		err = ask(ctx, &wire.ClearNFSClient{Forget: true}, gone)
 	}
 	return err
 }

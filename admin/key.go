@@ -159,10 +159,10 @@ func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key,
 	if err != nil {
 		return Key{}, nil, err
 	}
-	key := describeKey(&wire.Key{Holder: cred.Holder}, st)
+	key := describeKey(&wire.Key{Holder: cred.Principal}, st)
 	key.Owner, key.Expires = o.Owner, o.Expires
 	if err := c.setFirstDetails(ctx, key.ID, &o); err != nil { // the private key is discarded, so this only frees the name
-		return Key{}, nil, errors.Join(err, c.wire().Call(ctx, &wire.Revoke{ID: cred.Holder.ID}, nil))
+		return Key{}, nil, errors.Join(err, c.wire().Call(ctx, &wire.Revoke{ID: cred.Principal.ID}, nil))
 	}
 	text, err := cred.Text(nil)
 	if err != nil {
@@ -212,7 +212,7 @@ func (c *Conn) ImportKey(ctx context.Context, name, id string, o KeyOptions) err
 }
 
 // newKeyHolder validates a new key, and resolves its rights.
-func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h wire.Holder, _ *report.Status, _ error) {
+func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h wire.Principal, _ *report.Status, _ error) {
 	if err := cmp.Or(o.Check(name), checkNotExpired(name, o.Expires)); err != nil {
 		return h, nil, err
 	}
@@ -232,7 +232,7 @@ func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h w
 			return h, nil, err
 		}
 	}
-	h = wire.Holder{Kind: wire.HolderKey, Name: name}
+	h = wire.Principal{Kind: wire.PrincipalKey, Name: name}
 	h.Rights, err = o.rights(st)
 	return h, st, err
 }
@@ -309,7 +309,7 @@ func (o *KeyOptions) rights(st *report.Status) (wire.Rights, error) {
 }
 
 // certify generates a key pair and has the masters sign its certificate.
-func (c *Conn) certify(ctx context.Context, h wire.Holder) (*trust.Credential, error) {
+func (c *Conn) certify(ctx context.Context, h wire.Principal) (*trust.Credential, error) {
 	key, err := trust.NewKeyPair()
 	if err != nil {
 		return nil, err
@@ -343,7 +343,7 @@ type Revocation struct {
 // RevokeKey refuses the caller's own key. It fails with [ashlar.Busy] for a master that the quorum
 // needs and, unless force is set, for any node that is still part of the cluster.
 func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocation, error) {
-	if key == (wire.Holder{}).String() {
+	if key == (wire.Principal{}).String() {
 		return nil, cmderr.Hintf(cmderr.Usagef("the cluster secret is not a key and cannot be revoked"), "to stop accepting the secret, run `ashlar trust retire-secret`")
 	}
 	t, err := c.Trust(ctx)
@@ -371,10 +371,10 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 	switch {
 	case slices.ContainsFunc(named, func(k wire.Key) bool { return k.Holder.ID == t.keys.Caller.ID }):
 		return nil, cmderr.Hintf(cmderr.Usagef("cannot revoke %v because this command is authenticated with it", h), "use another administrator key, or run the command as root on another node")
-	case h.Kind == wire.HolderNode && !t.quorumWithout(h.Name):
+	case h.Kind == wire.PrincipalNode && !t.quorumWithout(h.Name):
 		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New(noQuorum)),
 			"first start the masters that are down, or add masters with `ashlar node add`")
-	case h.Kind == wire.HolderNode && slices.Contains(t.Nodes, h.Name) && !force:
+	case h.Kind == wire.PrincipalNode && slices.Contains(t.Nodes, h.Name) && !force:
 		return nil, cmderr.NeedsForcef(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New("the node is still a member of the cluster, and revoking its certificate would disconnect it")),
 			"check the effect with `ashlar why --if-lost %s`", h.Name)
 	}

@@ -185,7 +185,7 @@ func (c *Conn) revokeNode(ctx context.Context, name string) (revoked bool, _ err
 	own := false
 	for _, k := range list.Keys {
 		switch h := k.Holder; {
-		case h.Kind != wire.HolderNode || h.Name != name || k.Revoked != 0:
+		case h.Kind != wire.PrincipalNode || h.Name != name || k.Revoked != 0:
 		case h.ID == list.Caller.ID:
 			own = true
 		default:

@@ -85,7 +85,7 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 	}
 	certified := map[string]bool{}
 	for _, k := range t.keys.Keys {
-		if k.Holder.Kind == wire.HolderNode && k.Revoked == 0 {
+		if k.Holder.Kind == wire.PrincipalNode && k.Revoked == 0 {
 			certified[k.Holder.Name] = true
 		}
 	}
@@ -137,7 +137,7 @@ func (t *Trust) checkRetire(force bool) error {
 		}
 	}
 	switch {
-	case t.keys.Caller.Kind == wire.HolderSecret:
+	case t.keys.Caller.Kind == wire.PrincipalSecret:
 		return cmderr.Hintf(busy("this command is itself authenticated with the secret"), "run `ashlar key create ops --admin`, then run this command again with --cluster ops.toml")
 	case !t.SecretRetired && !t.quorumWithout(""):
 		return cmderr.Hintf(busy(noQuorum), "upgrade and start the masters first; `ashlar trust status` lists the nodes without a certificate")

@@ -47,14 +47,14 @@ func (c *Conn) ExposedCredentials(ctx context.Context) ([]ExposedCredentials, er
 			all = append(all, ExposedCredentials{Kind: kind, Names: names, Replace: replace})
 		}
 	}
-	names := map[wire.HolderKind][]string{}
+	names := map[wire.PrincipalKind][]string{}
 	for _, k := range keys.Keys {
 		if k.Revoked == 0 {
 			names[k.Holder.Kind] = append(names[k.Holder.Kind], k.Holder.Name)
 		}
 	}
-	add("nodes", sortedSet(names[wire.HolderNode]), "if you do not know one, run `ashlar key revoke node:NAME --force`")
-	add("client keys", sortedSet(names[wire.HolderKey]), "`ashlar key list` shows who created each; replace one with `ashlar key create` and `ashlar key revoke NAME`")
+	add("nodes", sortedSet(names[wire.PrincipalNode]), "if you do not know one, run `ashlar key revoke node:NAME --force`")
+	add("client keys", sortedSet(names[wire.PrincipalKey]), "`ashlar key list` shows who created each; replace one with `ashlar key create` and `ashlar key revoke NAME`")
 	for _, kind := range exposedRecords {
 		docs, _, err := c.Documents(ctx, kind.prefix)
 		if err != nil {

@@ -257,7 +257,7 @@ func (c *Client) rights() wire.Rights {
 	if c.conf.internal.Ring == nil || c.conf.internal.Ring.Credential() == nil {
 		return wire.Rights{}
 	}
-	return c.conf.internal.Ring.Credential().Holder.Rights
+	return c.conf.internal.Ring.Credential().Principal.Rights
 }
 
 // VolumeID returns the ID of the volume that currently has the given name. Use it to detect that a
@@ -326,6 +326,6 @@ func processCred() *ashlar.Cred {
 }
 
 // openFile opens the file of a chunk on this machine.
-func openFile(name string, m *wire.FilesBeside) (object.ChunkFile, error) {
+func openFile(name string, m *wire.DirectFiles) (object.ChunkFile, error) {
 	return chunkstore.OpenBeside(name, m)
 }

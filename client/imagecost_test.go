@@ -16,7 +16,7 @@ import (
 // provisioner is mastering for a provisioning key. It counts the work of the masters.
 type provisioner struct {
 	*mastering
-	holder   *wire.Holder
+	holder   *wire.Principal
 	requests int
 	records  int // listed records and names, and the keys that the checks of rights have scanned
 }
@@ -38,7 +38,7 @@ func newProvisioner(t *testing.T) (*provisioner, *Client) {
 	c, conn := m.client()
 	v, err := c.imageVolume(t.Context(), "default")
 	ok(t, err)
-	p := &provisioner{mastering: m, holder: &wire.Holder{Kind: wire.HolderKey, Rights: wire.Rights{Provision: true, Volumes: []ashlar.VolumeID{v.ID}}}}
+	p := &provisioner{mastering: m, holder: &wire.Principal{Kind: wire.PrincipalKey, Rights: wire.Rights{Provision: true, Volumes: []ashlar.VolumeID{v.ID}}}}
 	c.meta, conn.refuse = p, p.check
 	return p, c
 }

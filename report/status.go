@@ -20,7 +20,7 @@ type Status struct {
 	// It is also "ok" if the cluster is configured without redundancy: see Headline.
 	Health string `json:"health"`
 	// Problems lists the current problems, worst first.
-	Problems []Risk `json:"problems"`
+	Problems []Problem `json:"problems"`
 	// Redundant reports whether all placement groups have all their replicas in sync, in
 	// different failure domains. It is false while missing chunk files are being restored, and while
 	// a shard set lacks shards or a safe layout, or its disks have not checked their shards since they started.
@@ -82,8 +82,8 @@ type ScrubStatus struct {
 	Due       int     `json:"groups_due"`             // placement groups whose scrub is due or running
 }
 
-// Risk is a health problem of a cluster.
-type Risk struct {
+// Problem is a health problem of a cluster.
+type Problem struct {
 	Severity string `json:"severity"` // "unavailable", "at risk", "degraded" or "warning"
 	What     string `json:"what"`     // human-readable description
 	Next     string `json:"next"`     // advice: the expected course, or a command to run

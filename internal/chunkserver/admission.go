@@ -26,7 +26,7 @@ func (s *Server) handleAttach(_ context.Context, r *rpc.Request) (wire.Message, 
 		return nil, err
 	}
 	defer l.leave()
-	k, err := s.openTicket(&r.Peer.Holder, r.Msg.(*wire.Attach).Ticket)
+	k, err := s.openTicket(&r.Peer.Principal, r.Msg.(*wire.Attach).Ticket)
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (s *Server) handleCopyRange(ctx context.Context, r *rpc.Request) (wire.Mess
 	if err := checkWrite(w); err != nil {
 		return nil, err
 	}
-	if h := &r.Peer.Holder; !h.Administers() {
+	if h := &r.Peer.Principal; !h.Administers() {
 		w.By = h
 	}
 	if err := t.permits.request(ctx, w); err != nil {

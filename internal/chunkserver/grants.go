@@ -12,7 +12,7 @@ import (
 )
 
 var clientRequests = []wire.Message{
-	&wire.Attach{}, &wire.Read{}, &wire.ReadBeside{}, &wire.Runs{}, &wire.Sync{}, &wire.SyncBatch{}, &wire.Write{}, &wire.CopyRange{}, &wire.LastLoss{},
+	&wire.Attach{}, &wire.Read{}, &wire.ReadDirect{}, &wire.Runs{}, &wire.Sync{}, &wire.SyncBatch{}, &wire.Write{}, &wire.CopyRange{}, &wire.LastLoss{},
 }
 
 // allowKeys opens the requests of clients to keys that do not administer.
@@ -26,13 +26,13 @@ func (s *Server) allowKeys() {
 // under a layer shows through it without one: a stack is of one volume.
 func (s *Server) granted(r *rpc.Request) error {
 	const read, write = false, true
-	h := &r.Peer.Holder
+	h := &r.Peer.Principal
 	switch m := r.Msg.(type) {
 	case *wire.Attach, *wire.LastLoss: // they name no layer
 		return nil
 	case *wire.Read:
 		return s.takeGrant(h, &m.Address, read)
-	case *wire.ReadBeside:
+	case *wire.ReadDirect:
 		return s.takeGrant(h, &m.Address, read)
 	case *wire.Sync:
 		return s.takeGrant(h, &m.Address, read)
@@ -54,7 +54,7 @@ func (s *Server) granted(r *rpc.Request) error {
 
 // takeGrant judges the grant of an address and takes it out: other nodes need none, and those of
 // an earlier release know none.
-func (s *Server) takeGrant(h *wire.Holder, a *wire.Address, write bool) error {
+func (s *Server) takeGrant(h *wire.Principal, a *wire.Address, write bool) error {
 	t, err := s.cfg.Ring.Granted(h.ID, a.Layer, a.Grant)
 	a.Grant = ""
 	kind := ashlar.Permission
@@ -68,8 +68,8 @@ func (s *Server) takeGrant(h *wire.Holder, a *wire.Address, write bool) error {
 }
 
 // openTicket opens the ticket that a holder shows.
-func (s *Server) openTicket(h *wire.Holder, ticket []byte) (*wire.Ticket, error) {
-	if h.Kind == wire.HolderSecret || h.Kind == wire.HolderNode {
+func (s *Server) openTicket(h *wire.Principal, ticket []byte) (*wire.Ticket, error) {
+	if h.Kind == wire.PrincipalSecret || h.Kind == wire.PrincipalNode {
 		return rpc.OpenTicket(s.cfg.Secret, ticket)
 	}
 	secrets, err := s.cfg.Ring.TicketSecrets(h.ID)

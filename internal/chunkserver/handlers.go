@@ -26,7 +26,7 @@ func (s *Server) registerHandlers() {
 	s.cfg.Server.HandleDirect((*wire.Read)(nil).Kind(), s.directRead)
 	s.cfg.Server.HandleDirect((*wire.Write)(nil).Kind(), s.directWrite)
 	s.cfg.Server.HandleHere((*wire.Write)(nil).Kind(), func(m wire.Message) bool { return isSmallWrite(m.(*wire.Write)) })
-	h((*wire.ReadBeside)(nil).Kind(), s.handleReadBeside)
+	h((*wire.ReadDirect)(nil).Kind(), s.handleReadBeside)
 	h((*wire.ReportReads)(nil).Kind(), rpc.CountReads)
 	h((*wire.Sync)(nil).Kind(), s.handleSync)
 	h((*wire.SyncBatch)(nil).Kind(), batches.handleSyncBatch)

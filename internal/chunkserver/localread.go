@@ -96,7 +96,7 @@ func (s *Server) openLocalReads(l *incarnation) *localread.Server {
 
 // handleReadBeside returns a chunk's file to a local client.
 func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.ReadBeside)
+	m := r.Msg.(*wire.ReadDirect)
 	l, err := s.current()
 	if err != nil {
 		return nil, err
@@ -108,14 +108,14 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 	}
 	have, _ := r.Conn.Value().(*connSession)
 	if have == nil || s.clk != clock.Real {
-		return &wire.FilesBeside{}, nil
+		return &wire.DirectFiles{}, nil
 	}
 	h := s.openLocalReads(l)
 	if h == nil {
-		return &wire.FilesBeside{}, nil
+		return &wire.DirectFiles{}, nil
 	}
 	fd, token := h.Page()
-	rep := &wire.FilesBeside{Process: uint32(os.Getpid()), Page: uint32(fd), Token: token, Fences: h.Fences()}
+	rep := &wire.DirectFiles{Process: uint32(os.Getpid()), Page: uint32(fd), Token: token, Fences: h.Fences()}
 	slot := t.localReads.open(h)
 	if slot == nil {
 		return rep, nil

@@ -45,8 +45,8 @@ func (c *testbed) visit(t *testing.T, gen ashlar.Generation) (*guest, error) {
 	g := c.groupNow(1)
 	a := c.address(&g, 5, 0)
 	a.Gen = gen
-	r := new(wire.FilesBeside)
-	if err := c.client.Call(t.Context(), g.Members[g.Primary()].Addr, &wire.ReadBeside{Address: a}, r); err != nil {
+	r := new(wire.DirectFiles)
+	if err := c.client.Call(t.Context(), g.Members[g.Primary()].Addr, &wire.ReadDirect{Address: a}, r); err != nil {
 		return nil, err
 	}
 	if r.Process == 0 || r.File == 0 {
@@ -143,7 +143,7 @@ func TestAWriteRevokesADirectReadOfALowerLayer(t *testing.T) {
 	if x.read() != nil {
 		t.Error("a direct read has returned overwritten data")
 	}
-	if c.nodes[0].cs.disks[0].store.Beside(chunkstore.Key{Group: 1, Layer: 5}, new(wire.FilesBeside)) {
+	if c.nodes[0].cs.disks[0].store.Beside(chunkstore.Key{Group: 1, Layer: 5}, new(wire.DirectFiles)) {
 		t.Error("one file is offered for a chunk that is in two layers")
 	}
 }
@@ -188,7 +188,7 @@ func TestNothingIsReadBesideAPrimaryThatMayNotAnswer(t *testing.T) {
 	}
 }
 
-func openFile(name string, m *wire.FilesBeside) (object.ChunkFile, error) {
+func openFile(name string, m *wire.DirectFiles) (object.ChunkFile, error) {
 	return chunkstore.OpenBeside(name, m)
 }
 

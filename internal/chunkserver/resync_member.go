@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// This file is the member's side of the requests in wire/resync.go.
+// This file is the member's side of the requests in wire/chunkserver_resync.go.
 
 const (
 	// syncEvery is how much a member receives before it begins to sync it. Clients wait for the

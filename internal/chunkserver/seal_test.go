@@ -53,7 +53,7 @@ func TestASealMakesAPrimaryAskAgainBeforeAKeyWrites(t *testing.T) {
 		replica := n.cs.incarnation.Load().primary(1)
 		keyWrites := func(seed byte, ask bool) error {
 			w := c.makeWrite(&g, 5, 0, 0, pattern(4096, seed), c.nextSeq())
-			if w.By = (&wire.Holder{Kind: wire.HolderKey, ID: 9}); ask {
+			if w.By = (&wire.Principal{Kind: wire.PrincipalKey, ID: 9}); ask {
 				if err := replica.permits.request(t.Context(), w); err != nil {
 					return err
 				}

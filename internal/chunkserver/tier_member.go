@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// tierMember serves the requests in wire/cold.go and wire/coldfiles.go, and wire.MeasureFootprints.
+// tierMember serves the requests in wire/chunkserver_tier.go and wire/chunkserver_tier.go, and wire.MeasureFootprints.
 type tierMember struct{ s *Server }
 
 func (h tierMember) register(handle func(wire.Kind, rpc.Handler)) {

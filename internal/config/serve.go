@@ -92,9 +92,9 @@ type Timing struct {
 	Renew    time.Duration // between renewals
 	Dead     time.Duration // silence after which a node or session is given up
 	Election time.Duration // silence after which a master stands for leader
-	// NoWitness: the end of a process is never taken for proven; silence alone
+	// NoProofOfDeath: the end of a process is never taken for proven; silence alone
 	// decides. For networks in which nodes reach each other through a proxy.
-	NoWitness bool
+	NoProofOfDeath bool
 }
 
 // Pool is the policy of the pool that a new cluster starts with.

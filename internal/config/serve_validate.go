@@ -129,7 +129,7 @@ func (f *serveFile) timing(c *Serve, src *source, a *all) {
 		duration(x.key, x.text, x.to, x.def, 10*time.Millisecond, 10*time.Minute, src, a)
 	}
 	if w, ok := f.Timing.Witness.(bool); ok {
-		t.NoWitness = !w
+		t.NoProofOfDeath = !w
 	} else if f.Timing.Witness != nil {
 		a.addf(src.at("timing.witness"), "timing.witness", "use true or false", "invalid value %v", f.Timing.Witness)
 	}

@@ -96,7 +96,7 @@ func ServeText(s *Serve, secretFile string) []byte {
 		line("renew    = %q", t.Renew)
 		line("dead     = %q", t.Dead)
 		line("election = %q", t.Election)
-		if t.NoWitness {
+		if t.NoProofOfDeath {
 			line("witness  = false # detect failed nodes by timeout only")
 		}
 	}

@@ -99,7 +99,7 @@ func TestAdviceForARefusedDeletionAndAnArchivedBackupLeadsToAHealthyCluster(t *t
 		if s, _, err := backupjob.Describe(c.ctx(), conn, "j", time.Now()); err != nil || !s.Unverified || len(s.Damage) > 0 {
 			t.Errorf("the verification of an archive gives %+v, %v", s.State, err)
 		}
-		a.Problem(wire.RiskBackupJobDamaged, "archive storage class.*\n.*--full")
+		a.Problem(wire.ProblemBackupJobDamaged, "archive storage class.*\n.*--full")
 		request(backupjob.Requests{Backup: 1, Full: 1})
 		c.ok(work())
 		a.Healthy()
@@ -117,7 +117,7 @@ func TestAdviceForARefusedDeletionAndAnArchivedBackupLeadsToAHealthyCluster(t *t
 		if err := work(); err == nil || kept() != before {
 			t.Errorf("a retry changed the number of backups from %d to %d: %v", before, kept(), err)
 		}
-		problem := a.Problem(wire.RiskBackupJobFailed, "could not be deleted.*\n.*allow the job to delete")
+		problem := a.Problem(wire.ProblemBackupJobFailed, "could not be deleted.*\n.*allow the job to delete")
 		backups.appendOnly = false
 		a.Follow(problem.Next)
 		c.ok(work())

@@ -41,12 +41,12 @@ func TestAdviceForOverdueAndCorruptBackupJobsLeadsToAHealthyCluster(t *testing.T
 
 		addOld("pinned", "n2")
 		runOn("n1", "pinned")
-		a.Problem(wire.RiskBackupJobOverdue, "start node n2, or move the job to another node")
+		a.Problem(wire.ProblemBackupJobOverdue, "start node n2, or move the job to another node")
 		runOn("n2", "pinned")
 		a.Healthy()
 
 		addOld("any")
-		a.Follow(a.Problem(wire.RiskBackupJobOverdue, "and start the backup").Next)
+		a.Follow(a.Problem(wire.ProblemBackupJobOverdue, "and start the backup").Next)
 		runOn("n1", "any")
 		a.Healthy()
 
@@ -54,7 +54,7 @@ func TestAdviceForOverdueAndCorruptBackupJobsLeadsToAHealthyCluster(t *testing.T
 		c.ok(err)
 		lacking.Value = bytes.Replace(lacking.Value, []byte(`"last":{`), []byte(`"last":{"lacks_data":true,`), 1)
 		c.ok(conn.PutDocuments(c.ctx(), lacking))
-		a.Problem(wire.RiskBackupJobDamaged, "lacks data that the cluster could not read.*\n.*and take a backup")
+		a.Problem(wire.ProblemBackupJobDamaged, "lacks data that the cluster could not read.*\n.*and take a backup")
 		_, err = backupjob.Request(c.ctx(), conn, "any", backupjob.Requests{Backup: 1})
 		c.ok(err)
 		c.ok(c.withClient(func(cl *client.Client) error {
@@ -73,14 +73,14 @@ func TestAdviceForOverdueAndCorruptBackupJobsLeadsToAHealthyCluster(t *testing.T
 		if !errors.Is(err, store.ErrInsideCluster) {
 			t.Errorf("a backup into the cluster: %v", err)
 		}
-		a.Follow(a.Problem(wire.RiskBackupJobFailed, "add a job with a store outside the cluster, and then remove this one").Next)
+		a.Follow(a.Problem(wire.ProblemBackupJobFailed, "add a job with a store outside the cluster, and then remove this one").Next)
 		a.Healthy()
 
 		record, err := state.Find(c.ctx(), conn, "backup/any")
 		c.ok(err)
 		record.Value = []byte("{")
 		c.ok(conn.PutDocuments(c.ctx(), record))
-		a.Follow(a.Problem(wire.RiskBackupJobFailed, "is corrupt.*\n.*which keeps its backups").Next)
+		a.Follow(a.Problem(wire.ProblemBackupJobFailed, "is corrupt.*\n.*which keeps its backups").Next)
 		a.Healthy()
 	})
 }

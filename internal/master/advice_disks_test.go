@@ -75,7 +75,7 @@ func newDiskSite(t *testing.T, l diskLayout) *diskSite {
 	return s
 }
 
-func (s *diskSite) healthy() { s.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica) }
+func (s *diskSite) healthy() { s.Healthy(wire.ProblemMastersCount, wire.ProblemPoolOneReplica) }
 
 // restart registers s1 again. s.busy must be held.
 func (s *diskSite) restart() {
@@ -166,13 +166,13 @@ var diskProblems = []struct {
 	dead  bool
 	cause func(*diskSite)
 }{
-	{wire.RiskDiskFailed, true, func(s *diskSite) { s.fail("smoke") }},
-	{wire.RiskDiskStalled, true, func(s *diskSite) { s.fail(wire.StalledPrefix + "no response") }},
-	{wire.RiskDiskOffline, true, (*diskSite).unmount},
-	{wire.RiskDiskSMART, false, (*diskSite).predictFailure},
-	{wire.RiskDiskSlow, false, func(s *diskSite) { s.slowDown(50 * time.Millisecond) }},
-	{wire.RiskDiskDamaged, false, func(s *diskSite) { s.report(func(d *wire.DiskInfo) { d.Damaged = 1 }) }},
-	{wire.RiskDiskDraining, false, func(s *diskSite) { s.report(func(d *wire.DiskInfo) { d.Damaged, d.Repaired = 40, 40 }) }},
+	{wire.ProblemDiskFailed, true, func(s *diskSite) { s.fail("smoke") }},
+	{wire.ProblemDiskStalled, true, func(s *diskSite) { s.fail(wire.StalledPrefix + "no response") }},
+	{wire.ProblemDiskOffline, true, (*diskSite).unmount},
+	{wire.ProblemDiskSMART, false, (*diskSite).predictFailure},
+	{wire.ProblemDiskSlow, false, func(s *diskSite) { s.slowDown(50 * time.Millisecond) }},
+	{wire.ProblemDiskDamaged, false, func(s *diskSite) { s.report(func(d *wire.DiskInfo) { d.Damaged = 1 }) }},
+	{wire.ProblemDiskDraining, false, func(s *diskSite) { s.report(func(d *wire.DiskInfo) { d.Damaged, d.Repaired = 40, 40 }) }},
 }
 
 func TestAdviceForABadDiskRestoresRedundancyOnEveryRecommendedLayout(t *testing.T) {
@@ -203,13 +203,13 @@ func followDiskAdvice(s *diskSite, spare bool, kind, command string, cause func(
 	if strings.Contains(next, "no other disk can take its replicas") == spare || !spare && strings.Contains(next, "disk drain") {
 		s.t.Fatalf("the advice does not suit the layout: %s", next)
 	}
-	if kind != wire.RiskDiskDraining || !spare { // that drain has begun already
+	if kind != wire.ProblemDiskDraining || !spare { // that drain has begun already
 		s.Follow(next, command, "DIRECTORY=/new")
 	}
 	if command == "disk drain" {
 		eventually(s.t, "the disk is empty", func() bool { return s.status().Disks[0].Groups == 0 })
-		if kind == wire.RiskDiskSlow || kind == wire.RiskDiskDamaged || kind == wire.RiskDiskDraining {
-			kind = wire.RiskDiskDrained
+		if kind == wire.ProblemDiskSlow || kind == wire.ProblemDiskDamaged || kind == wire.ProblemDiskDraining {
+			kind = wire.ProblemDiskDrained
 		}
 		s.Follow(s.Problem(kind, "ashlar disk remove 1").Next, "disk remove")
 	}
@@ -221,7 +221,7 @@ func TestAdviceForTheLastReplicaNamesNoDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 1}, nodes: 1, disks: 1})
 		s.fail("smoke")
-		next := s.Problem(wire.RiskDiskFailed, "has the last up-to-date replica of some data.*restart the node.*ashlar disk add s1.*ashlar lost accept 1").Next
+		next := s.Problem(wire.ProblemDiskFailed, "has the last up-to-date replica of some data.*restart the node.*ashlar disk add s1.*ashlar lost accept 1").Next
 		s.Follow(next, "lost accept", "disk add", "DIRECTORY=/new")
 		eventually(t, "the pool has new groups", func() bool { return len(s.status().Groups) > 0 })
 		s.healthy()
@@ -232,9 +232,9 @@ func TestAdviceForADeadDiskNamesNoDrainIntoFullDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 3, disks: 1})
 		s.servers[2].setFree(0)
-		s.Problem(wire.RiskDiskFull, "on s3")
+		s.Problem(wire.ProblemDiskFull, "on s3")
 		s.unmount()
-		s.Follow(s.Problem(wire.RiskDiskOffline, "no other disk can take its replicas; to replace the disk, mount an empty file system").Next, "disk replace")
+		s.Follow(s.Problem(wire.ProblemDiskOffline, "no other disk can take its replicas; to replace the disk, mount an empty file system").Next, "disk replace")
 		s.servers[2].setFree(90 << 30)
 		s.healthy()
 	})
@@ -254,14 +254,14 @@ func TestAReplacedDiskStaysWhileABlockWaitsForIt(t *testing.T) { // I-16
 		}
 		s.unmount()
 		report(wire.UnreadableLayer{Layer: 5, Blocks: 1, Awaits: []ashlar.DiskID{1}})
-		s.Follow(s.Problem(wire.RiskDiskOffline, "disk 1 ").Next, "disk replace")
+		s.Follow(s.Problem(wire.ProblemDiskOffline, "disk 1 ").Next, "disk replace")
 		<-time.After(30 * time.Second)
 		if disks := s.status().Disks; disks[0].ID != 1 || disks[0].Groups != 0 || !slices.Equal(disks[2].Labels, []string{"ssd"}) {
 			t.Fatalf("the disks are %+v", disks)
 		}
-		s.Problem(wire.RiskDiskOffline, "disk 3 has replaced it, but.*ashlar disk remove 1")
+		s.Problem(wire.ProblemDiskOffline, "disk 3 has replaced it, but.*ashlar disk remove 1")
 		report()
-		s.Problem(wire.RiskDiskOffline, "disk 3 replaces it, and it is removed automatically")
+		s.Problem(wire.ProblemDiskOffline, "disk 3 replaces it, and it is removed automatically")
 		s.healthy()
 	})
 }
@@ -273,7 +273,7 @@ func TestARemovedDiskRegistersOnlyAfterItIsAddedAgain(t *testing.T) {
 		if err := errors.Join(conn.DrainDisk(s.ctx(), 1), conn.WaitDiskDrained(s.ctx(), 1, nil)); err != nil {
 			t.Fatal(err)
 		}
-		s.Follow(s.Problem(wire.RiskDiskDrained, "to remove the disk: ashlar disk remove 1; to keep using it").Next, "disk remove")
+		s.Follow(s.Problem(wire.ProblemDiskDrained, "to remove the disk: ashlar disk remove 1; to keep using it").Next, "disk remove")
 		again := &wire.Register{Name: "s1", UUID: wire.UUID{'s', '1'}, Addr: s1.addr, Incarnation: 7, Disks: s1.disks}
 		if err := s1.leader.Call(s.ctx(), again, new(wire.RegisterReply)); !errors.Is(err, ashlar.WrongCluster) {
 			t.Fatalf("the registration of a removed disk: %v", err)

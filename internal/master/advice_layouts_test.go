@@ -22,12 +22,12 @@ func TestAdviceForStoppedMachinesWorksOnEveryRecommendedLayout(t *testing.T) {
 		want := "none of the 1 known masters responds.*\nrun `systemctl status ashlar`"
 		if len(minority) > 0 {
 			s.powerOff(minority...)
-			s.Problem(wire.RiskMasterDown, "master m1 .*\nstart the node")
-			s.Problem(wire.RiskMastersNoSpare, "start the other masters")
+			s.Problem(wire.ProblemMasterDown, "master m1 .*\nstart the node")
+			s.Problem(wire.ProblemMastersNoSpare, "start the other masters")
 			want = "\nstart " + strings.Join(majority, ", ") + ";"
 		}
 		s.powerOff(majority...)
-		s.Problem(wire.RiskNoLeader, want)
+		s.Problem(wire.ProblemNoLeader, want)
 		s.powerOn(majority...)
 		s.healthy()
 	})
@@ -35,16 +35,16 @@ func TestAdviceForStoppedMachinesWorksOnEveryRecommendedLayout(t *testing.T) {
 
 func TestAdviceForALostMasterWorksOnEveryRecommendedLayout(t *testing.T) {
 	onMachines(t, 2, func(s *machines) {
-		lost, kind := s.peers[len(s.peers)-1].Name, wire.RiskMasterDown
+		lost, kind := s.peers[len(s.peers)-1].Name, wire.ProblemMasterDown
 		hasDisks := s.servers[lost] != nil
 		if hasDisks {
-			kind = wire.RiskNodeDown
+			kind = wire.ProblemNodeDown
 		}
 		s.powerOff(lost)
 		before, removal, _ := strings.Cut(s.aDayLater().Problem(kind, lost+" .*\n.*permanently lost").Next, "permanently lost")
 		values := s.install("m9", strings.Contains(before, "add a replacement node"))
 		s.Follow(removal)
-		s.changeMasters(s.Problem(wire.RiskMastersCount, "add a master to get an odd number").Next, values)
+		s.changeMasters(s.Problem(wire.ProblemMastersCount, "add a master to get an odd number").Next, values)
 		s.healthy()
 	})
 }
@@ -56,20 +56,20 @@ func TestAdviceForALostMajorityWorksOnEveryRecommendedLayout(t *testing.T) {
 		last := s.state(s.leaderFirst()[0]).LastIndex
 		eventually(s.t, "m1 has the setting", func() bool { return s.state("m1").LastIndex >= last })
 		s.powerOff(lost...)
-		s.Follow(s.Problem(wire.RiskNoLeader, "ashlar node force-quorum m1").Next)
+		s.Follow(s.Problem(wire.ProblemNoLeader, "ashlar node force-quorum m1").Next)
 		s.startChunkserver("m1")
 		for _, name := range []string{"m8", "m9"} {
 			s.install(name, true)
 		}
 		lost = lost[:s.layout.nodes-1]
 		for _, name := range lost {
-			s.Problem(wire.RiskNodeDown, "node "+name)
+			s.Problem(wire.ProblemNodeDown, "node "+name)
 		}
-		s.Follow(s.Problem(wire.RiskMastersCount, "add two more masters").Next)
+		s.Follow(s.Problem(wire.ProblemMastersCount, "add two more masters").Next)
 		for _, name := range lost {
-			before, removal, _ := strings.Cut(s.aDayLater().Problem(wire.RiskNodeDown, name+" .*\n.*permanently lost").Next, "permanently lost")
+			before, removal, _ := strings.Cut(s.aDayLater().Problem(wire.ProblemNodeDown, name+" .*\n.*permanently lost").Next, "permanently lost")
 			if strings.Contains(before, "ashlar lost list") {
-				s.Problem(wire.RiskNodeDown, "a drain cannot finish until")
+				s.Problem(wire.ProblemNodeDown, "a drain cannot finish until")
 				s.acceptLoss()
 			}
 			s.Follow(removal)
@@ -97,11 +97,11 @@ func TestAdviceForAnExtraMasterWorksOnEveryRecommendedLayout(t *testing.T) {
 	onMachines(t, 1, func(s *machines) {
 		masters, next := len(s.peers), "ashlar node add NAME HOST:PORT"
 		if masters == 1 {
-			next = s.Problem(wire.RiskMastersCount, "add two more masters").Next
+			next = s.Problem(wire.ProblemMastersCount, "add two more masters").Next
 		}
 		values := s.install("m8", false)
 		s.changeMasters(next, values)
-		next = s.Problem(wire.RiskMastersCount, fmt.Sprint("there are ", masters+1, " masters.*\n(add a master|at most 5 are supported, so remove one)")).Next
+		next = s.Problem(wire.ProblemMastersCount, fmt.Sprint("there are ", masters+1, " masters.*\n(add a master|at most 5 are supported, so remove one)")).Next
 		if strings.HasPrefix(next, "add") {
 			values = s.install("m9", false)
 		}
@@ -116,12 +116,12 @@ func TestAdviceForAnExtraMasterWorksOnEveryRecommendedLayout(t *testing.T) {
 func TestAdviceForPoolSettingsWorksOnEveryRecommendedLayout(t *testing.T) {
 	onLayouts(t, 1, func(s *diskSite, _ bool) {
 		s.setPool(wire.SetPool{Replicas: 1, WriteMin: 1, Domain: ashlar.DomainRack})
-		s.Follow(s.Problem(wire.RiskPoolOneReplica, "to keep (two|three) replicas").Next)
-		s.Healthy(wire.RiskMastersCount)
+		s.Follow(s.Problem(wire.ProblemPoolOneReplica, "to keep (two|three) replicas").Next)
+		s.Healthy(wire.ProblemMastersCount)
 		if len(s.servers) > 1 {
 			s.setPool(wire.SetPool{Domain: ashlar.DomainDisk})
-			s.Follow(s.Problem(wire.RiskPoolDomainDisk, "to survive the loss of a node").Next)
-			s.Healthy(wire.RiskMastersCount)
+			s.Follow(s.Problem(wire.ProblemPoolDomainDisk, "to survive the loss of a node").Next)
+			s.Healthy(wire.ProblemMastersCount)
 		}
 	})
 }
@@ -130,11 +130,11 @@ func TestAdviceForTooFewReplicasToWriteWorksOnEveryRecommendedLayout(t *testing.
 	onLayouts(t, 1, func(s *diskSite, _ bool) {
 		s.setPool(wire.SetPool{WriteMin: uint8(s.status().Pools[0].Replicas), Pause: true})
 		s.unmount()
-		s.Follow(s.Problem(wire.RiskGroupsReadOnly, "bring back disk 1, or lower write-min").Next, "pool set")
+		s.Follow(s.Problem(wire.ProblemGroupsReadOnly, "bring back disk 1, or lower write-min").Next, "pool set")
 		eventually(s.t, "all groups accept writes", func() bool { return s.status().Health != unavailable })
-		s.Follow(s.Problem(wire.RiskRepairPaused, "").Next)
+		s.Follow(s.Problem(wire.ProblemRepairPaused, "").Next)
 		s.change(func() { s.working = append(s.working, 1); s.restart() })
-		s.Healthy(wire.RiskMastersCount, wire.RiskPoolExposed)
+		s.Healthy(wire.ProblemMastersCount, wire.ProblemPoolExposed)
 	})
 }
 
@@ -145,11 +145,11 @@ func TestAdviceForASharedRackWorksOnEveryRecommendedLayout(t *testing.T) {
 			s.startChunkserver(name)
 		}
 		s.overcommitPool(wire.SetPool{Domain: ashlar.DomainRack})
-		s.Follow(s.Problem(wire.RiskDomainShared, "accept less protection").Next)
+		s.Follow(s.Problem(wire.ProblemDomainShared, "accept less protection").Next)
 		s.healthy()
 		if len(s.peers) > 1 {
 			s.overcommitPool(wire.SetPool{Domain: ashlar.DomainRack})
-			s.Follow(s.Problem(wire.RiskMastersShareRack, "run masters in at least three racks").Next)
+			s.Follow(s.Problem(wire.ProblemMastersShareRack, "run masters in at least three racks").Next)
 			s.healthy()
 		}
 	})
@@ -159,20 +159,20 @@ func TestAdviceForGatewaysWorksOnEveryRecommendedLayout(t *testing.T) {
 	onMachines(t, 1, func(s *machines) {
 		conn, gateways := s.adminConn(), s.names()[:min(2, s.layout.nodes)]
 		s.ok(conn.PutDocuments(s.ctx(), ashlar.Document{Name: "target/iqn.2026-01.com.example:a", Value: []byte("{}")}))
-		s.Problem(wire.RiskGatewayMissing, "\nadd \"gateway\" to roles .* on one node")
+		s.Problem(wire.ProblemGatewayMissing, "\nadd \"gateway\" to roles .* on one node")
 		for _, name := range gateways {
 			s.ok(admin.ChangeGateway(s.ctx(), conn, name, func(g *admin.Gateway) { g.Name, g.Addr, g.Drained = name, s.servers[name].addr, true }))
 		}
-		s.Follow(s.Problem(wire.RiskGatewaysNone, "undrain m1").Next, "gateway undrain")
+		s.Follow(s.Problem(wire.ProblemGatewaysNone, "undrain m1").Next, "gateway undrain")
 		if len(gateways) > 1 {
-			s.Follow(s.Problem(wire.RiskGatewaysNoSpare, "undrain m2").Next, "gateway undrain")
+			s.Follow(s.Problem(wire.ProblemGatewaysNoSpare, "undrain m2").Next, "gateway undrain")
 			s.healthy()
 			s.powerOff("m2")
-			s.Problem(wire.RiskGatewaySilent, "m2 .*\n.*permanently lost")
-			before, removal, _ := strings.Cut(s.aDayLater().Problem(wire.RiskNodeDown, "m2 .*\n.*permanently lost").Next, "permanently lost")
+			s.Problem(wire.ProblemGatewaySilent, "m2 .*\n.*permanently lost")
+			before, removal, _ := strings.Cut(s.aDayLater().Problem(wire.ProblemNodeDown, "m2 .*\n.*permanently lost").Next, "permanently lost")
 			values := s.install("m9", strings.Contains(before, "add a replacement node"))
 			s.Follow(removal)
-			s.changeMasters(s.Problem(wire.RiskMastersCount, "add a master").Next, values)
+			s.changeMasters(s.Problem(wire.ProblemMastersCount, "add a master").Next, values)
 		}
 		s.healthy()
 	})
@@ -184,7 +184,7 @@ func TestAdviceForASlowNodeNamesNoDrainIntoFullDisksOnAnyRecommendedLayout(t *te
 			f.setFree(0)
 			f.reportSlowLink("s2")
 		}
-		if next := s.Problem(wire.RiskLinkSlow, "node s2 ").Next; !strings.Contains(next, "add another node") {
+		if next := s.Problem(wire.ProblemLinkSlow, "node s2 ").Next; !strings.Contains(next, "add another node") {
 			s.t.Errorf("the drain cannot finish: %s", next)
 		}
 	})
@@ -199,7 +199,7 @@ func TestAdviceForAnUnencryptedDiskWorksOnEveryRecommendedLayout(t *testing.T) {
 		if err := state.Change(s.ctx(), s.adminConn(), wire.EncryptionDocument, func(e *wire.EncryptionSettings) { e.Required = true }); err != nil {
 			s.t.Fatal(err)
 		}
-		s.Follow(s.Problem(wire.RiskEncryptionMissing, "mount an encrypted disk on s1").Next, "disk replace", "DIRECTORY=/new")
+		s.Follow(s.Problem(wire.ProblemEncryptionMissing, "mount an encrypted disk on s1").Next, "disk replace", "DIRECTORY=/new")
 		eventually(s.t, "the disk has left the cluster", func() bool { return s.status().Disks[0].ID != 1 })
 		s.healthy()
 	})

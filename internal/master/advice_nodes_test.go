@@ -24,10 +24,10 @@ func onLayouts(t *testing.T, nodesMin int, test func(s *diskSite, spare bool)) {
 func TestAdviceForALostNodeRestoresRedundancyOnEveryRecommendedLayout(t *testing.T) {
 	onLayouts(t, 2, func(s *diskSite, spare bool) {
 		s.servers[1].stop()
-		if next := s.Problem(wire.RiskNodeDown, "node s2 ").Next; strings.Contains(next, "re-replication of its data starts in") != spare {
+		if next := s.Problem(wire.ProblemNodeDown, "node s2 ").Next; strings.Contains(next, "re-replication of its data starts in") != spare {
 			s.t.Errorf("the advice does not suit the layout: %s", next)
 		}
-		next := s.aDayLater().Problem(wire.RiskNodeDown, "permanently lost").Next
+		next := s.aDayLater().Problem(wire.ProblemNodeDown, "permanently lost").Next
 		if strings.Contains(next, "add a replacement node") {
 			s.fakeServer("s9", 1, 99)
 		}
@@ -42,7 +42,7 @@ func TestAdviceForASlowNodeEmptiesItOnEveryRecommendedLayout(t *testing.T) {
 		for _, f := range s.servers {
 			f.reportSlowLink("s2")
 		}
-		next := s.Problem(wire.RiskLinkSlow, "node s2 ").Next
+		next := s.Problem(wire.ProblemLinkSlow, "node s2 ").Next
 		if strings.Contains(next, "add another node") == spare {
 			s.t.Fatalf("the advice does not suit the layout: %s", next)
 		}
@@ -50,7 +50,7 @@ func TestAdviceForASlowNodeEmptiesItOnEveryRecommendedLayout(t *testing.T) {
 			s.fakeServer("s9", 1, 99).reportSlowLink("s2")
 		}
 		s.Follow(next)
-		s.Healthy(wire.RiskMastersCount, wire.RiskDiskDrained)
+		s.Healthy(wire.ProblemMastersCount, wire.ProblemDiskDrained)
 	})
 }
 
@@ -74,6 +74,6 @@ func TestAMasterWithoutAChunkserverReportsItsFullDataDirectory(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { disk.FS, cfg.FS = cfg.FS, disk })
 		c.startAll()
 		disk.full.Store(true)
-		c.administrator().Problem(wire.RiskNodeRoom, "node m1 has only 100 MiB .*\nfree some space")
+		c.administrator().Problem(wire.ProblemNodeRoom, "node m1 has only 100 MiB .*\nfree some space")
 	})
 }

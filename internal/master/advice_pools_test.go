@@ -65,8 +65,8 @@ func TestAdviceForAPoolWithOneReplicaLeadsToAHealthyCluster(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, _ := newPool(t, wire.SetPool{Replicas: 1, Domain: x.domain}, x.nodes, x.disks)
 				a := c.administrator()
-				a.Follow(a.Problem(wire.RiskPoolOneReplica, "to keep two replicas( on different disks)?: .*"+x.flags+"$").Next)
-				a.Healthy(wire.RiskMastersCount)
+				a.Follow(a.Problem(wire.ProblemPoolOneReplica, "to keep two replicas( on different disks)?: .*"+x.flags+"$").Next)
+				a.Healthy(wire.ProblemMastersCount)
 			})
 		})
 	}
@@ -87,8 +87,8 @@ func TestAdviceForTooFewFailureDomainsLeadsToAHealthyCluster(t *testing.T) {
 				c, _ := newPool(t, wire.SetPool{Replicas: x.replicas, WriteMin: x.writeMin, Domain: ashlar.DomainDisk}, x.nodes, 2)
 				c.overcommitPool(wire.SetPool{Domain: ashlar.DomainNode})
 				a := c.administrator()
-				a.Follow(a.Problem(wire.RiskDomainShared, "cannot be moved apart, because .*accept less protection: ashlar pool set default "+x.flags+" --force$").Next)
-				a.Healthy(wire.RiskMastersCount)
+				a.Follow(a.Problem(wire.ProblemDomainShared, "cannot be moved apart, because .*accept less protection: ashlar pool set default "+x.flags+" --force$").Next)
+				a.Healthy(wire.ProblemMastersCount)
 			})
 		})
 	}
@@ -101,17 +101,17 @@ func TestAdviceForAFullFailureDomainLeadsToAHealthyCluster(t *testing.T) {
 		c.setPool(wire.SetPool{Pause: true})
 		s1, s2 := servers[0], c.fakeServer("s2", 1, 3)
 		s2.setFree(0)
-		a.Problem(wire.RiskDiskFull, "on s2")
+		a.Problem(wire.ProblemDiskFull, "on s2")
 		c.setPool(wire.SetPool{Domain: ashlar.DomainNode, Resume: true})
-		a.Problem(wire.RiskDomainShared, "the disks of the other nodes are full or unreachable; delete data")
-		a.Problem(wire.RiskGroupsOneCopy, "repair is waiting for a disk with free space in another failure domain")
+		a.Problem(wire.ProblemDomainShared, "the disks of the other nodes are full or unreachable; delete data")
+		a.Problem(wire.ProblemGroupsOneCopy, "repair is waiting for a disk with free space in another failure domain")
 
 		s1.snapshot(func() { s1.autoAck = false }) // The new replicas stay incomplete.
 		s2.setFree(90 << 30)
-		a.Problem(wire.RiskDomainShared, "no action is needed: the replicas are being moved apart")
+		a.Problem(wire.ProblemDomainShared, "no action is needed: the replicas are being moved apart")
 		s1.snapshot(func() { s1.autoAck = true })
 		s1.ack(c.ctx())
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -133,21 +133,21 @@ func TestAdviceForFailingDrivesLeadsToAHealthyCluster(t *testing.T) {
 		}
 		good, failing := report.Drive{}, report.Drive{SMART: report.SMARTFailing}
 		record(good, failing)
-		a.Problem(wire.RiskDiskSMART, "part of a redundant array, replace it there")
+		a.Problem(wire.ProblemDiskSMART, "part of a redundant array, replace it there")
 		record(good, good)
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 
 		record(good, failing)
-		a.Follow(a.Problem(wire.RiskDiskSMART, "otherwise move the data off the disk").Next, "disk drain")
-		a.Follow(a.Problem(wire.RiskDiskSMART, "the disk holds no data").Next)
-		a.Healthy(wire.RiskMastersCount)
+		a.Follow(a.Problem(wire.ProblemDiskSMART, "otherwise move the data off the disk").Next, "disk drain")
+		a.Follow(a.Problem(wire.ProblemDiskSMART, "the disk holds no data").Next)
+		a.Healthy(wire.ProblemMastersCount)
 
 		c.setPool(wire.SetPool{Pause: true}) // The new disk stays empty, but it is in service.
 		c.fakeServer("s4", 1, 4)
 		disk = c.status().Disks[2]
 		record(failing)
-		a.Follow(a.Problem(wire.RiskDiskSMART, "on s4").Next)
-		a.Healthy(wire.RiskMastersCount, wire.RiskRepairPaused)
+		a.Follow(a.Problem(wire.ProblemDiskSMART, "on s4").Next)
+		a.Healthy(wire.ProblemMastersCount, wire.ProblemRepairPaused)
 	})
 }
 
@@ -158,10 +158,10 @@ func TestAdviceForASlowNodeThatCannotBeDrainedLeadsToAHealthyCluster(t *testing.
 			f.reportSlowLink("s2")
 		}
 		a := c.administrator()
-		problem := a.Problem(wire.RiskLinkSlow, "node s2 .*\nreads avoid the node where possible.*check the node's cable.*add another node that can take its replicas")
+		problem := a.Problem(wire.ProblemLinkSlow, "node s2 .*\nreads avoid the node where possible.*check the node's cable.*add another node that can take its replicas")
 		c.fakeServer("s4", 1, 4).reportSlowLink("s2")
 		a.Follow(problem.Next)
-		a.Healthy(wire.RiskMastersCount, wire.RiskDiskDrained)
+		a.Healthy(wire.ProblemMastersCount, wire.ProblemDiskDrained)
 	})
 }
 
@@ -176,7 +176,7 @@ func TestAdviceForASlowLeaderLeadsToAHealthyCluster(t *testing.T) {
 			c.fakeServer(name, 1, byte(i+1)).reportSlowLink(leader)
 		}
 		a := c.administrator()
-		a.Problem(wire.RiskLinkSlow, "node "+leader+" .*\n.*restart it to have another master take over")
+		a.Problem(wire.ProblemLinkSlow, "node "+leader+" .*\n.*restart it to have another master take over")
 		c.stop(leader)
 		c.leader()
 		c.start(c.peer(leader))
@@ -194,9 +194,9 @@ func TestAdviceForASlowLinkBetweenTwoNodesLeadsToAHealthyCluster(t *testing.T) {
 			})
 		}
 		a := c.administrator()
-		a.Problem(wire.RiskLinkSlow, "between nodes s1 and s2 .*\n.*check the switches and routes")
+		a.Problem(wire.ProblemLinkSlow, "between nodes s1 and s2 .*\n.*check the switches and routes")
 		repaired.Store(true)
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -214,17 +214,17 @@ func TestAdviceForDisksOnOneDriveLeadsToAHealthyCluster(t *testing.T) {
 			}
 		}
 		share(servers[0])
-		problem := a.Problem(wire.RiskDomainShared, `the drive of disk 1 on s1\)\n.*needs 2 drives and has 1.*add a disk on another drive`)
+		problem := a.Problem(wire.ProblemDomainShared, `the drive of disk 1 on s1\)\n.*needs 2 drives and has 1.*add a disk on another drive`)
 		if st := c.status(); st.Health != atRisk || st.Total != st.Disks[0].Total {
 			t.Errorf("the health is %s, and the raw capacity is %d", st.Health, st.Total)
 		}
 		a.Follow(problem.Next)
-		a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
+		a.Healthy(wire.ProblemMastersCount, wire.ProblemPoolOneReplica)
 
 		c.overcommitPool(wire.SetPool{Replicas: 2})
-		a.Problem(wire.RiskDomainShared, "\n.*add a disk on another drive")
+		a.Problem(wire.ProblemDomainShared, "\n.*add a disk on another drive")
 		servers[0].stop()
 		share(c.fakeServerAt("s1", servers[0].addr, 2, 1, 2, 3))
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }

@@ -36,11 +36,11 @@ func TestAdviceForLateAndCorruptSchedulesLeadsToAHealthyCluster(t *testing.T) {
 
 		add(600, false)
 		makeLate()
-		a.Problem(wire.RiskSchedule, "often is late.*\n.*wait for the snapshot")
+		a.Problem(wire.ProblemSchedule, "often is late.*\n.*wait for the snapshot")
 		run()
 		a.Healthy()
 		makeLate()
-		a.Problem(wire.RiskSchedule, "often is late.*\n.*with --replace and a longer --every")
+		a.Problem(wire.ProblemSchedule, "often is late.*\n.*with --replace and a longer --every")
 		add(6*3600, true)
 		a.Healthy()
 
@@ -48,7 +48,7 @@ func TestAdviceForLateAndCorruptSchedulesLeadsToAHealthyCluster(t *testing.T) {
 		c.ok(err)
 		record.Value = []byte("{")
 		c.ok(conn.PutDocuments(c.ctx(), record))
-		problem := a.Problem(wire.RiskSchedule, "the configuration record of schedule often is corrupt")
+		problem := a.Problem(wire.ProblemSchedule, "the configuration record of schedule often is corrupt")
 		err = c.withClient(func(cl *client.Client) error { return cl.RemoveSchedule(c.ctx(), "often", true) })
 		if !errors.Is(err, ashlar.Corrupt) {
 			t.Errorf("deleting the snapshots of a corrupt schedule: %v", err)

@@ -24,14 +24,14 @@ func TestAdviceForASilentNodeAndALostClientNeedsNoAction(t *testing.T) {
 
 		s1.snapshot(func() { s1.autoAck = false }) // The fence stays incomplete.
 		c.abandoned("desk", func(*masterconn.Conn) {})
-		admin.Problem(wire.RiskClientLost, "client desk .*\nno action is needed")
+		admin.Problem(wire.ProblemClientLost, "client desk .*\nno action is needed")
 		s1.snapshot(func() { s1.autoAck = true })
 		s1.ack(c.ctx())
 		admin.Healthy()
 
 		s2.stop()
-		admin.Problem(wire.RiskNodeSilent, "node s2 .*\nthe node is marked down")
-		admin.Problem(wire.RiskNodeDown, "node s2 .*\nstart the node")
+		admin.Problem(wire.ProblemNodeSilent, "node s2 .*\nthe node is marked down")
+		admin.Problem(wire.ProblemNodeDown, "node s2 .*\nstart the node")
 		c.fakeServerAt("s2", s2.addr, 2, 2)
 		admin.Healthy()
 	})
@@ -46,7 +46,7 @@ func TestAdviceForARebuiltMasterEndsTheWarning(t *testing.T) {
 		if err := c.running[victim].Scrub(); !errors.Is(err, ashlar.Corrupt) {
 			t.Fatalf("scrub: %v", err)
 		}
-		admin.Problem(wire.RiskMasterRepaired, "when you restart the node")
+		admin.Problem(wire.ProblemMasterRepaired, "when you restart the node")
 		c.down(victim)
 		c.up(victim)
 		admin.Healthy()

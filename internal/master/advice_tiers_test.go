@@ -64,12 +64,12 @@ func TestAdviceForMissingShardsLeadsToAHealthyCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, cold, shards := newLabeledTier(t)
 		a := c.administrator()
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 		c.setPool(wire.SetPool{Pause: true})
 		cold[0].breakDisk(0)
-		a.Follow(a.Problem(wire.RiskShardsDegraded, "(?s)none to spare.*not rebuilt or moved while repair is paused").Next)
-		a.Problem(wire.RiskShardsDegraded, "the rebuild is waiting for disk 4 to return, or for a replacement disk with free space$")
-		a.Problem(wire.RiskDiskFailed, "no other disk can take its shards")
+		a.Follow(a.Problem(wire.ProblemShardsDegraded, "(?s)none to spare.*not rebuilt or moved while repair is paused").Next)
+		a.Problem(wire.ProblemShardsDegraded, "the rebuild is waiting for disk 4 to return, or for a replacement disk with free space$")
+		a.Problem(wire.ProblemDiskFailed, "no other disk can take its shards")
 		if st := c.status(); st.Settled || st.Health != "at risk" {
 			t.Errorf("the cluster is %s, and settled is %v", st.Health, st.Settled)
 		}
@@ -80,12 +80,12 @@ func TestAdviceForMissingShardsLeadsToAHealthyCluster(t *testing.T) {
 			}
 		})
 		c.addColdNode(shards, 7)
-		a.Problem(wire.RiskShardsDegraded, "the shards are being rebuilt or moved")
-		a.Problem(wire.RiskShardsBlocked, "bring back every node and disk")
+		a.Problem(wire.ProblemShardsDegraded, "the shards are being rebuilt or moved")
+		a.Problem(wire.ProblemShardsBlocked, "bring back every node and disk")
 		c.refused(&wire.SetDisk{Disk: 4, Remove: true}, ashlar.Busy, "some encoded data would have too few intact shards")
 		shards.restart(c, cold[0])
 		shards.setHolding(nil)
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -107,10 +107,10 @@ func TestAdviceForUnavailableShardsNamesTheFilesAndLeadsToAHealthyCluster(t *tes
 		c.setPool(wire.SetPool{Replicas: 3})
 		eventually(t, "every group has three replicas", func() bool { return c.status().Redundant })
 		servers[0].breakDisk(0)
-		a.Problem(wire.RiskTierRetaining, "the space is freed when")
+		a.Problem(wire.ProblemTierRetaining, "the space is freed when")
 		servers[1].breakDisk(0)
-		a.Problem(wire.RiskShardsUnavailable, "these sets are waiting for disk 1, disk 2")
-		a.Problem(wire.RiskDiskFailed, "shards that cannot be rebuilt")
+		a.Problem(wire.ProblemShardsUnavailable, "these sets are waiting for disk 1, disk 2")
+		a.Problem(wire.ProblemDiskFailed, "shards that cannot be rebuilt")
 
 		var names []string
 		err := c.adminConn().FindUnavailableFiles(c.ctx(), nil, func(f report.AffectedFile) bool {
@@ -122,7 +122,7 @@ func TestAdviceForUnavailableShardsNamesTheFilesAndLeadsToAHealthyCluster(t *tes
 		}
 		shards.restart(c, servers[0])
 		shards.restart(c, servers[1])
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -132,13 +132,13 @@ func TestAdviceForAnAbsentShardDiskLeadsToAHealthyCluster(t *testing.T) {
 		a, old := c.administrator(), cold[0]
 		old.stop()
 		empty := shards.attach(c.fakeServerAt(old.name, old.addr, 2))
-		a.Problem(wire.RiskShardsDegraded, "the rebuild is waiting for disk 4 to return")
+		a.Problem(wire.ProblemShardsDegraded, "the rebuild is waiting for disk 4 to return")
 		shards.setGroup(func(g *wire.GroupTier) { g.Pause = wire.TierNoOpenSet })
-		a.Problem(wire.RiskTierPaused, "(?s)new data stays on the replicas.*the tier continues when its disks are back")
+		a.Problem(wire.ProblemTierPaused, "(?s)new data stays on the replicas.*the tier continues when its disks are back")
 		empty.disks = old.disks
 		shards.restart(c, empty)
 		shards.setGroup(nil)
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -147,10 +147,10 @@ func TestAdviceForADownNodeThatHasOnlyShardsKeepsItsDisks(t *testing.T) {
 		c, cold, shards := newLabeledTier(t)
 		a := c.administrator()
 		cold[0].stop()
-		a.Problem(wire.RiskNodeDown, "do not empty its disks, because they hold shards")
-		a.Problem(wire.RiskShardsDegraded, "waiting for node s4 to return, or for a replacement disk with free space$")
+		a.Problem(wire.ProblemNodeDown, "do not empty its disks, because they hold shards")
+		a.Problem(wire.ProblemShardsDegraded, "waiting for node s4 to return, or for a replacement disk with free space$")
 		shards.restart(c, cold[0])
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -164,10 +164,10 @@ func TestAdviceForStripesThatMayBeUnreadableLeadsToAHealthyCluster(t *testing.T)
 				h.MissingBytes = 1
 			}
 		})
-		a.Problem(wire.RiskShardsBlocked, "(?s)some stripes in .* may be unreadable.*bring back every node")
+		a.Problem(wire.ProblemShardsBlocked, "(?s)some stripes in .* may be unreadable.*bring back every node")
 		shards.restart(c, cold[0])
 		shards.setHolding(nil)
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -187,7 +187,7 @@ func TestShardsThatAreRebuiltOrDrainedShowTheirProgress(t *testing.T) {
 				missing(size)
 				if reason == report.RepairRestore {
 					cold[0].breakDisk(0)
-					c.administrator().Problem(wire.RiskDiskFailed, "disk 4")
+					c.administrator().Problem(wire.ProblemDiskFailed, "disk 4")
 				}
 				c.setPool(wire.SetPool{Pause: true}) // or the new disk would get shards for balance
 				receiver := c.addColdNode(shards, 7)
@@ -208,7 +208,7 @@ func TestShardsThatAreRebuiltOrDrainedShowTheirProgress(t *testing.T) {
 					t.Errorf("the progress of %d sets is %+v", sets, r)
 				}
 				if reason == report.RepairRestore {
-					c.administrator().Problem(wire.RiskShardsDegraded, "to copy, done in about")
+					c.administrator().Problem(wire.ProblemShardsDegraded, "to copy, done in about")
 				}
 				shards.setHolding(nil)
 				eventually(t, "nothing is left", func() bool { r := repair(); return !r.Active() && r.Done+r.Left == 0 && r.Reason == "" })
@@ -224,16 +224,16 @@ func TestAdviceForAPausedTierLeadsToAHealthyCluster(t *testing.T) {
 		pause := func(reason wire.TierPause) { shards.setGroup(func(g *wire.GroupTier) { g.Pause = reason }) }
 		cold[0].setFree(0)
 		pause(wire.TierNoOpenSet)
-		a.Problem(wire.RiskTierPaused, "no disks can take new stripes: the suitable disks are too full")
+		a.Problem(wire.ProblemTierPaused, "no disks can take new stripes: the suitable disks are too full")
 		pause(wire.TierNoSpace)
-		a.Problem(wire.RiskTierPaused, "free some space for the pool")
+		a.Problem(wire.ProblemTierPaused, "free some space for the pool")
 		pause(wire.TierFailing)
-		a.Problem(wire.RiskTierPaused, "the primaries retry automatically")
+		a.Problem(wire.ProblemTierPaused, "the primaries retry automatically")
 		cold[0].breakDisk(0)
-		a.Problem(wire.RiskTierPaused, "first bring back disk 4, and resolve the other problems")
+		a.Problem(wire.ProblemTierPaused, "first bring back disk 4, and resolve the other problems")
 		shards.restart(c, cold[0])
 		pause(wire.TierRunning)
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -245,9 +245,9 @@ func TestAdviceForMisplacedShardsLeadsToAHealthyCluster(t *testing.T) {
 		cold[1].stop()
 		shards.attach(c.fakeServerAt(cold[0].name, cold[0].addr, 2))
 		shards.attach(c.fakeServerAt(cold[1].name, cold[1].addr, 2, 4, 5)) // disk 4 has moved
-		a.Problem(wire.RiskShardsMisplaced, "(?s)in one node.*no other disk can take the shards")
+		a.Problem(wire.ProblemShardsMisplaced, "(?s)in one node.*no other disk can take the shards")
 		c.addColdNode(shards, 7)
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -257,13 +257,13 @@ func TestAdviceForShardsWithoutSettingsLeadsToAHealthyCluster(t *testing.T) {
 		a, pool := c.administrator(), c.status().Pools[0].ID
 		shards := &fakeShards{extra: []wire.Holding{{Disk: 1, Set: 9, Position: 1, Pool: pool, Code: code21, Stored: true}}}
 		shards.attach(servers[0])
-		a.Problem(wire.RiskShardsUnavailable, "bring back any other disk that has shards")
+		a.Problem(wire.ProblemShardsUnavailable, "bring back any other disk that has shards")
 		shards.attach(servers[1])
 		shards.attach(servers[2])
 		c.awaitTier("the set has all its members", func(st report.TierStatus) bool { return st.Sets.Closed == 1 })
-		a.Follow(a.Problem(wire.RiskTierUnconfigured, "--code 2.1").Next, "tier off")
+		a.Follow(a.Problem(wire.ProblemTierUnconfigured, "--code 2.1").Next, "tier off")
 		eventually(t, "the tier is gone", func() bool { return len(c.status().Tiers) == 0 })
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -275,8 +275,8 @@ func TestAdviceForARemovalThatWaitsForADiskLeadsToAHealthyCluster(t *testing.T) 
 		shards.attach(c.fakeServerAt(old.name, old.addr, 2))
 		shards.setGroup(func(g *wire.GroupTier) { g.ColdBytes = 0 })
 		eventually(t, "the removal begins", func() bool { return c.adminConn().RemoveTier(c.ctx(), "default") == nil })
-		a.Follow(a.Problem(wire.RiskTierPaused, "the removal of the cold tier of pool default is waiting for disk 4").Next)
+		a.Follow(a.Problem(wire.ProblemTierPaused, "the removal of the cold tier of pool default is waiting for disk 4").Next)
 		eventually(t, "the tier is gone", func() bool { return len(c.status().Tiers) == 0 })
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }

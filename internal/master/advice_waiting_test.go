@@ -18,13 +18,13 @@ func TestAdviceToWaitForARepairLeadsToAHealthyCluster(t *testing.T) {
 		s1.snapshot(func() { s1.autoAck = false }) // The replicas on s2 stay incomplete.
 		servers[1].stop()
 		c.fakeServerAt("s2", servers[1].addr, 2, 2)
-		a.Problem(wire.RiskGroupsOneCopy, "\nrepair is in progress;")
+		a.Problem(wire.ProblemGroupsOneCopy, "\nrepair is in progress;")
 		s1.snapshot(func() { s1.toCopy = 1 << 30 })
-		a.Problem(wire.RiskGroupsOneCopy, `\nrepair is in progress: about \d+ MiB to copy`)
-		a.Problem(wire.RiskGroupsOneCopy, "MiB to copy, done in about")
+		a.Problem(wire.ProblemGroupsOneCopy, `\nrepair is in progress: about \d+ MiB to copy`)
+		a.Problem(wire.ProblemGroupsOneCopy, "MiB to copy, done in about")
 		s1.snapshot(func() { s1.autoAck = true })
 		s1.ack(c.ctx())
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -34,9 +34,9 @@ func TestAdviceForAFailedLeaderLeadsToAHealthyCluster(t *testing.T) {
 		leader := c.leaderFirst()[0]
 		c.running[leader].firewall.rejects.Store(true) // It fails for clients first, so that the problem lasts.
 		a := c.administrator()
-		a.Problem(wire.RiskNoLeader, "if the leader has failed, another is elected within seconds")
+		a.Problem(wire.ProblemNoLeader, "if the leader has failed, another is elected within seconds")
 		c.down(leader)
-		a.Problem(wire.RiskMasterDown, "master "+leader+" .*\nstart the node")
+		a.Problem(wire.ProblemMasterDown, "master "+leader+" .*\nstart the node")
 		c.up(leader)
 		a.Healthy()
 	})
@@ -58,10 +58,10 @@ func TestAdviceToStartTheMasterWithTheCurrentMetadataLeadsToAHealthyCluster(t *t
 		restore()
 		c.up(restored, absent)
 		a := c.administrator()
-		a.Problem(wire.RiskMastersBehind, "\nstart a master that has the current metadata")
+		a.Problem(wire.ProblemMastersBehind, "\nstart a master that has the current metadata")
 		c.up(current)
 		c.wantDirs("acknowledged")
-		a.Healthy(wire.RiskMasterRepaired)
+		a.Healthy(wire.ProblemMasterRepaired)
 	})
 }
 
@@ -82,13 +82,13 @@ func TestAdviceFromALeaderWithoutKindsLeadsToAHealthyCluster(t *testing.T) {
 		c, _ := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
 		a := c.behindOldLeader(func(st *wire.Status) {
 			for i, p := range st.Problems {
-				if p.Kind == wire.RiskRepairPaused {
-					st.Problems[i] = wire.Risk{Severity: p.Severity, What: p.What, Next: p.Next}
+				if p.Kind == wire.ProblemRepairPaused {
+					st.Problems[i] = wire.Problem{Severity: p.Severity, What: p.What, Next: p.Next}
 				}
 			}
 		})
 		c.setPool(wire.SetPool{Pause: true})
-		a.Follow(a.Problem(wire.RiskOther, "is paused").Next)
-		a.Healthy(wire.RiskMastersCount)
+		a.Follow(a.Problem(wire.ProblemOther, "is paused").Next)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }

@@ -30,11 +30,11 @@ func TestStatusWarnsBeforeSpaceOrInodesRunOut(t *testing.T) {
 		admin.Healthy()
 
 		servers[0].setFree(5 << 30)
-		admin.Problem(wire.RiskDiskFilling, "on n1. has only 5 GiB free")
+		admin.Problem(wire.ProblemDiskFilling, "on n1. has only 5 GiB free")
 		servers[1].setFree(5 << 30)
-		admin.Problem(wire.RiskPoolFilling, "10 GiB of 150 GiB usable space is free; too little history.*\n.*what uses the space: ashlar usage --pool default;")
+		admin.Problem(wire.ProblemPoolFilling, "10 GiB of 150 GiB usable space is free; too little history.*\n.*what uses the space: ashlar usage --pool default;")
 		servers[0].setFree(0)
-		admin.Problem(wire.RiskDiskFull, "on n1. is full\ndelete files")
+		admin.Problem(wire.ProblemDiskFull, "on n1. is full\ndelete files")
 		for _, f := range servers {
 			f.setFree(50 << 30) // files were deleted
 		}
@@ -49,7 +49,7 @@ func TestStatusWarnsBeforeSpaceOrInodesRunOut(t *testing.T) {
 			}
 		}
 		inodes(5000)
-		admin.Problem(wire.RiskDiskInodes, "running out of inodes: 5000 of 1000000")
+		admin.Problem(wire.ProblemDiskInodes, "running out of inodes: 5000 of 1000000")
 		var df, quota wire.StatFSReply
 		c.do(conn, &wire.StatSpace{Inode: root}, &df)
 		c.do(conn, &wire.StatFS{Inode: root}, &quota)
@@ -57,7 +57,7 @@ func TestStatusWarnsBeforeSpaceOrInodesRunOut(t *testing.T) {
 			t.Errorf("df has %d inodes left, and quotas %d", df.InodesLeft, quota.InodesLeft)
 		}
 		inodes(0)
-		admin.Problem(wire.RiskDiskInodes, "is out of inodes, although it has 50 GiB free")
+		admin.Problem(wire.ProblemDiskInodes, "is out of inodes, although it has 50 GiB free")
 		if c.do(conn, &wire.StatSpace{Inode: root}, &df); df.Free != 0 {
 			t.Errorf("df has %d bytes free without inodes", df.Free)
 		}
@@ -88,7 +88,7 @@ func TestTheForecastSurvivesAChangeOfLeader(t *testing.T) {
 			return nil
 		})
 		c.kill(leader.name)
-		p := capacityAdministrator(t, c).Problem(wire.RiskPoolFilling, "25 GiB of 100 GiB")
+		p := capacityAdministrator(t, c).Problem(wire.ProblemPoolFilling, "25 GiB of 100 GiB")
 		if !strings.Contains(p.What, "full in about 5 days") {
 			t.Errorf("the new leader says: %s", p.What)
 		}

@@ -88,9 +88,9 @@ func TestALeaderWithAWrongClockIsOutvotedAndNamed(t *testing.T) {
 		}
 		a := &advice.Administrator{T: t, Status: func() (*report.Status, error) { return c.status(), nil }}
 		c.fakeServer("s1", 1, 1)
-		a.Problem(wire.RiskClockSkew, "node "+leader.name+" is 8760h0m.s ahead of the cluster time")
+		a.Problem(wire.ProblemClockSkew, "node "+leader.name+" is 8760h0m.s ahead of the cluster time")
 		clocks[leader.name].Shift(0)
-		a.Healthy(wire.RiskPoolOneReplica)
+		a.Healthy(wire.ProblemPoolOneReplica)
 	})
 }
 

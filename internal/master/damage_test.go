@@ -78,7 +78,7 @@ func TestAmbiguousBlocksAreListedByCurrentPathUntilTheyAreAcknowledged(t *testin
 		c.start(c.peer(name))
 
 		a := c.administrator()
-		problem := a.Problem(wire.RiskBlocksAmbiguous, "damaged in [a-z]+:/renamed\n")
+		problem := a.Problem(wire.ProblemBlocksAmbiguous, "damaged in [a-z]+:/renamed\n")
 		if files := c.listed(); len(files) != 1 || files[0].Ambiguous != 4 {
 			t.Errorf("got %+v, want one file with 4 blocks", files)
 		}
@@ -128,15 +128,15 @@ func TestDamagedFilesAreFoundWithoutAChunkHeader(t *testing.T) {
 		c.do(c.conn, &wire.Clone{Source: ino, Parent: c.dir, Name: "clone"}, e)
 		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: first.Layer, Blocks: 1}}})
 		a := c.administrator()
-		a.Problem(wire.RiskBlocksLost, ":/f, [a-z]+:/clone\n")
+		a.Problem(wire.ProblemBlocksLost, ":/f, [a-z]+:/clone\n")
 
 		c.do(c.conn, &wire.SetAttr{Inode: ino, Valid: wire.SetSize}, &wire.Entry{})
 		c.do(c.conn, &wire.Clone{Source: c.makeFile(c.conn, c.dir, "empty").Attr.Inode, Parent: c.dir, Name: "f", Replace: true}, e)
 		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: e.Object.Layer, Blocks: 1}}})
 		c.reportAmbiguous(e.Object.Layer, 0)
 		c.reportAmbiguous(e.Object.Layer+1000, 0) // of no file
-		a.Problem(wire.RiskBlocksLost, "in [a-z]+:/f\n")
-		a.Problem(wire.RiskBlocksAmbiguous, "in [a-z]+:/f\n")
+		a.Problem(wire.ProblemBlocksLost, "in [a-z]+:/f\n")
+		a.Problem(wire.ProblemBlocksAmbiguous, "in [a-z]+:/f\n")
 	})
 }
 
@@ -153,17 +153,17 @@ func TestAdviceForUnreadableBlocksNamesTheAwaitedDisk(t *testing.T) {
 			}
 		}
 		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Blocks: 3}}})
-		a.Problem(wire.RiskBlocksLost, ":/f\nbring back disk .* on s3., which may have an intact copy") // in a former replica
+		a.Problem(wire.ProblemBlocksLost, ":/f\nbring back disk .* on s3., which may have an intact copy") // in a former replica
 		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Blocks: 3, Awaits: absent.reg.Disks}}})
-		if next := a.Problem(wire.RiskBlocksLost, ":/f\nbring back disk .* on s3., which may have an intact copy").Next; strings.Contains(next, "disk drain") {
+		if next := a.Problem(wire.ProblemBlocksLost, ":/f\nbring back disk .* on s3., which may have an intact copy").Next; strings.Contains(next, "disk drain") {
 			a.Follow(next, "disk drain")
 		}
 		wantRemoved()
-		a.Follow(a.Problem(wire.RiskBlocksLost, "disk remove").Next, "disk remove")
+		a.Follow(a.Problem(wire.ProblemBlocksLost, "disk remove").Next, "disk remove")
 		wantRemoved(absent.reg.Disks...)
-		a.Problem(wire.RiskBlocksLost, ":/f\noverwrite, restore or delete")
+		a.Problem(wire.ProblemBlocksLost, ":/f\noverwrite, restore or delete")
 		c.reportHealth(wire.ReportHealth{})
-		a.Healthy(wire.RiskNodeDown)
+		a.Healthy(wire.ProblemNodeDown)
 	})
 }
 
@@ -172,7 +172,7 @@ func TestAdviceForAStalledGroupEndsWithTheRestartOfItsPrimary(t *testing.T) {
 		c := newDamageTest(t)
 		a := c.administrator()
 		c.reportHealth(wire.ReportHealth{Stalled: []wire.StalledGroup{{Group: c.file.Object.Layout.AllGroups()[0], Seconds: 20, Cause: "a cause"}}})
-		a.Problem(wire.RiskGroupsStalled, "for 20s: a cause\n.*restart that node")
+		a.Problem(wire.ProblemGroupsStalled, "for 20s: a cause\n.*restart that node")
 		if health := c.status().Health; health != "unavailable" {
 			t.Errorf("the health is %s", health)
 		}
@@ -217,7 +217,7 @@ func TestASalvageIsRefusedWhileADiskMayKeepAReplacedReplica(t *testing.T) {
 		c := newDamageTest(t)
 		a, absent := c.administrator(), c.fakeServer("s3", 1, 3)
 		absent.stop()
-		a.Problem(wire.RiskNodeDown, "s3")
+		a.Problem(wire.ProblemNodeDown, "s3")
 		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Owner: c.file.Attr.Inode, Blocks: 3}}})
 		salvage := func(context.Context, *rpc.Request) (wire.Message, error) { return &wire.Salvaged{Blocks: 3}, nil }
 		c.server.snapshot(func() { c.server.optional = map[wire.Kind]rpc.Handler{(&wire.SalvageLayers{}).Kind(): salvage} })

@@ -21,8 +21,8 @@ func (h *hosted) recalls() (r wire.DelegationRecalls) {
 }
 
 func (h *hosted) delegate(ino ashlar.Inode) error {
-	note := wire.Note{Key: delegationKey, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}
-	return h.conn.Do(h.ctx, root, &wire.Delegate{Note: note}, nil)
+	note := wire.NFSEntry{Key: delegationKey, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}
+	return h.conn.Do(h.ctx, root, &wire.Delegate{Entry: note}, nil)
 }
 
 // delegatedFile returns an NFS client with a delegation of a file.
@@ -33,7 +33,7 @@ func (c *cluster) delegatedFile() (h *hosted, dir, ino ashlar.Inode) {
 	var f wire.Entry
 	c.do(conn, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile}, &f)
 	h = c.take(conn, "reader", false)
-	h.do(putNotes(wire.Note{Value: []byte("identity")}), nil)
+	h.do(putEntries(wire.NFSEntry{Value: []byte("identity")}), nil)
 	eventually(c.t, "the file is delegated", func() bool { return h.delegate(f.Attr.Inode) == nil })
 	return h, dir, f.Attr.Inode
 }
@@ -48,7 +48,7 @@ func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
 		other := c.dial("mount")
 		ctx, removed := c.ctx(), make(chan error, 1)
 		go func() { removed <- other.Do(ctx, root, &wire.Remove{Parent: dir, Name: "f"}, nil) }()
-		want := wire.Delegation{Tenant: h.turn.ID, Key: delegationKey}
+		want := wire.Delegation{NFSClient: h.turn.ID, Key: delegationKey}
 		eventually(t, "it is recalled", func() bool { return slices.Contains(h.recalls().List, want) })
 
 		for range 1100 { // more than a session may be ahead of its oldest operation
@@ -60,7 +60,7 @@ func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
 		if err := h.conn.Do(h.ctx, root, lease, nil); !wire.IsDelegated(err) || len(removed) > 0 {
 			t.Fatalf("the file was removed, or its own gateway may write it: %v", err)
 		}
-		h.do(putNotes(wire.Note{Key: delegationKey}), nil)
+		h.do(putEntries(wire.NFSEntry{Key: delegationKey}), nil)
 		if err := <-removed; err != nil {
 			t.Error(err)
 		}

@@ -152,7 +152,7 @@ func TestStatusTellsOfDataDirectoriesWithoutRoom(t *testing.T) {
 		c.says(warning, "node s2 has only 100 MiB free for its data directory", "free some space")
 		s2.snapshot(func() { s2.dataDir = 1 << 30 })
 		eventually(t, "nothing is said of it", func() bool {
-			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "data directory") })
+			return !slices.ContainsFunc(c.status().Problems, func(p wire.Problem) bool { return strings.Contains(p.What, "data directory") })
 		})
 	})
 }
@@ -171,13 +171,13 @@ func TestStatusTellsOfClocks(t *testing.T) {
 		c.says(warning, "the clock of node s2 is 1h0m0s behind the cluster time", "lifecycle rules")
 		s2.snapshot(func() { s2.ahead = 0 })
 		eventually(t, "it is right again", func() bool {
-			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "clock") })
+			return !slices.ContainsFunc(c.status().Problems, func(p wire.Problem) bool { return strings.Contains(p.What, "clock") })
 		})
 		wall.off.Store(int64(time.Hour))
 		c.says(warning, "the clock of node s1 is 1h0m0s behind the cluster time", "timedatectl")
 		wall.off.Store(0)
 		eventually(t, "no warning is left", func() bool {
-			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "clock") })
+			return !slices.ContainsFunc(c.status().Problems, func(p wire.Problem) bool { return strings.Contains(p.What, "clock") })
 		})
 	})
 }

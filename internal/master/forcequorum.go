@@ -115,7 +115,7 @@ func (m *Master) checkQuorumLost(ctx context.Context, own *wire.Membership) erro
 			best, bestLog = mem.Name, consensus.Position{Term: s.LastTerm, Index: s.LastIndex}
 		}
 	}
-	behind := slices.ContainsFunc(m.problems(), func(p wire.Risk) bool { return p.Kind == wire.RiskMastersBehind })
+	behind := slices.ContainsFunc(m.problems(), func(p wire.Problem) bool { return p.Kind == wire.ProblemMastersBehind })
 	switch {
 	case responding > voters/2 && !behind:
 		return fmt.Errorf("%d of %d masters respond, which is enough to elect a leader; `ashlar status` shows what they wait for", responding, voters)

@@ -22,7 +22,7 @@ func (m *Master) handle(s registry) {
 	all(&wire.RequestCheckpoint{}, m.sendRequested)
 	all(&wire.ListMetadataBackups{}, m.listMetadataBackups)
 	all(&wire.GetClock{}, m.getClock)
-	all(&wire.Witness{}, m.acceptLiveness)
+	all(&wire.AnnounceProcess{}, m.acceptLiveness)
 	all(&wire.Raft{}, m.raft)
 	s.HandleQuick((&wire.Raft{}).Kind(), m.quickRaft)
 	all(&wire.SnapshotBegin{}, m.receiveCheckpoint)

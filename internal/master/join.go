@@ -51,7 +51,7 @@ func (m *Master) join() {
 
 // place returns which member this master is to be, or what it waits for. An
 // error says that it is a member that has lost its log.
-func (m *Master) place() (*identity, *wire.Risk, error) {
+func (m *Master) place() (*identity, *wire.Problem, error) {
 	c := &m.cfg
 	addrs := c.knownAddrs(true)
 	replies := askEach(m.ctx, addrs, c.askLeader)
@@ -89,9 +89,9 @@ func (m *Master) place() (*identity, *wire.Risk, error) {
 
 // checkDisksUnused returns a problem if a chunk disk shows that the cluster exists already, or if a
 // known node does not report its disks.
-func (m *Master) checkDisksUnused() *wire.Risk {
+func (m *Master) checkDisksUnused() *wire.Problem {
 	c := &m.cfg
-	var waiting *wire.Risk
+	var waiting *wire.Problem
 	addrs := append([]string{c.Addr}, c.knownAddrs(false)...)
 	for i, reply := range askEach(m.ctx, addrs, c.diskPositions) {
 		if reply == nil {
@@ -116,7 +116,7 @@ func (m *Master) checkDisksUnused() *wire.Risk {
 
 // placeIn finds this master in an existing cluster. Only the leader knows
 // which members have taken part.
-func (m *Master) placeIn(leader string) (*identity, *wire.Risk, error) {
+func (m *Master) placeIn(leader string) (*identity, *wire.Problem, error) {
 	c := &m.cfg
 	r := c.askLeader(m.ctx, leader)
 	if r == nil || r.Leader != leader || !r.Initialised {

@@ -38,7 +38,7 @@ type livenessTable struct {
 type process struct {
 	id           ashlar.Incarnation
 	name         string
-	last         wire.Witness
+	last         wire.AnnounceProcess
 	open         int        // liveness connections
 	disconnected clock.Time // when the last of them ended
 	dead         bool       // its death notice has arrived
@@ -53,19 +53,19 @@ func (m *Master) acceptLiveness(_ context.Context, r *rpc.Request) (wire.Message
 	if err := nodeOnly(r); err != nil {
 		return nil, err
 	}
-	q := *r.Msg.(*wire.Witness)
+	q := *r.Msg.(*wire.AnnounceProcess)
 	if m.cfg.NoProofOfDeath || q.Digest == [len(q.Digest)]byte{} || r.Peer.Local || r.Peer.Incarnation == 0 {
 		return &wire.Empty{}, nil
 	}
 	m.liveness.take(r.Peer, &q, r.Conn)
-	if n := m.node.Load(); n != nil && q.Member != 0 && q.Life > 0 {
+	if n := m.node.Load(); n != nil && q.Member != 0 && q.Starts > 0 {
 		// Its log is locked: the lives before are over.
-		n.MemberStarted(uint64(q.Member), q.Life)
+		n.MemberStarted(uint64(q.Member), q.Starts)
 	}
 	return &wire.Empty{}, nil
 }
 
-func (w *livenessTable) take(peer *rpc.Peer, q *wire.Witness, conn *rpc.ServerConn) {
+func (w *livenessTable) take(peer *rpc.Peer, q *wire.AnnounceProcess, conn *rpc.ServerConn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed {
@@ -121,7 +121,7 @@ func (w *livenessTable) verify(notice *wire.DeathNotice) {
 	w.mu.Unlock()
 	w.m.log.Warn("the process of a node has exited", "peer", p.name, "addr", last.Addr, "process", p.id)
 	if n := w.m.node.Load(); n != nil && last.Member != 0 {
-		n.LeaderIsDead(uint64(last.Member), last.Life)
+		n.LeaderIsDead(uint64(last.Member), last.Starts)
 	}
 	if l := w.m.core.Load(); l != nil {
 		l.wakeups.Failure.Notify()

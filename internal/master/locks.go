@@ -134,7 +134,7 @@ func (l *leaderCore) waitLock(ctx context.Context, o *wire.Operation, id uint64)
 		}
 		reply, err = l.do(ctx, req)
 		if h := meta.AsExpiredHolder(err); h != nil {
-			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
+			if err := l.features.nfs.RemoveBlocker(ctx, h.ClientEpoch); err != nil {
 				return nil, err
 			}
 			continue

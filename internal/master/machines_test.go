@@ -65,7 +65,7 @@ func newMachines(t *testing.T, l diskLayout) *machines {
 
 func (s *machines) healthy(tolerated ...string) {
 	if len(s.peers) == 1 {
-		tolerated = append(tolerated, wire.RiskMastersCount)
+		tolerated = append(tolerated, wire.ProblemMastersCount)
 	}
 	s.Healthy(tolerated...)
 }

@@ -206,9 +206,9 @@ type Master struct {
 	clocks   clusterClock
 
 	recovery   *recovery
-	waiting    atomic.Pointer[wire.Risk] // why it takes no part yet
-	scrubMu    sync.Mutex                // one scrub at a time
-	readFailed chan struct{}             // asks for a scrub
+	waiting    atomic.Pointer[wire.Problem] // why it takes no part yet
+	scrubMu    sync.Mutex                   // one scrub at a time
+	readFailed chan struct{}                // asks for a scrub
 
 	failed chan struct{} // closed when it has ended by itself
 	err    error         // why, then

@@ -18,15 +18,15 @@ import (
 type hosted struct {
 	c    *cluster
 	conn *masterconn.Conn
-	turn wire.Turn
+	turn wire.ClientEpoch
 	ctx  context.Context
 }
 
 func (c *cluster) take(conn *masterconn.Conn, name string, keep bool) *hosted {
 	c.t.Helper()
-	var x wire.Tenant
-	c.do(conn, &wire.TakeTenant{At: "192.0.2.1", Name: name, Label: "nfs4 " + name, Keep: keep}, &x)
-	return &hosted{c, conn, x.Turn, masterconn.For(c.ctx(), &masterconn.Acting{Host: conn.Session(), Tenancy: wire.Tenancy{Turn: x.Turn}})}
+	var x wire.NFSClient
+	c.do(conn, &wire.TakeNFSClient{At: "192.0.2.1", Name: name, Label: "nfs4 " + name, Keep: keep}, &x)
+	return &hosted{c, conn, x.ClientEpoch, masterconn.For(c.ctx(), &masterconn.Acting{Gateway: conn.Session(), OnBehalf: wire.OnBehalf{ClientEpoch: x.ClientEpoch}})}
 }
 
 func (h *hosted) do(body, reply wire.Message) {
@@ -36,15 +36,17 @@ func (h *hosted) do(body, reply wire.Message) {
 	}
 }
 
-func opening(key uint64, ino ashlar.Inode, deny wire.Share) wire.Note {
-	return wire.Note{Key: key, Inode: ino, Access: wire.ShareWrite, Deny: deny, Value: []byte("open")}
+func opening(key uint64, ino ashlar.Inode, deny wire.Share) wire.NFSEntry {
+	return wire.NFSEntry{Key: key, Inode: ino, Access: wire.ShareWrite, Deny: deny, Value: []byte("open")}
 }
 
-func putNotes(list ...wire.Note) *wire.PutNotes { return &wire.PutNotes{Notes: wire.Notes{List: list}} }
+func putEntries(list ...wire.NFSEntry) *wire.PutNFSEntries {
+	return &wire.PutNFSEntries{NFSEntries: wire.NFSEntries{List: list}}
+}
 
 func (c *cluster) busy(conn *masterconn.Conn, name string) {
 	c.t.Helper()
-	if err := conn.Do(c.ctx(), root, &wire.TakeTenant{At: "192.0.2.1", Name: name}, &wire.Tenant{}); !errors.Is(err, ashlar.Busy) {
+	if err := conn.Do(c.ctx(), root, &wire.TakeNFSClient{At: "192.0.2.1", Name: name}, &wire.NFSClient{}); !errors.Is(err, ashlar.Busy) {
 		c.t.Fatalf("a tenant that has a host is taken: %v", err)
 	}
 }
@@ -54,8 +56,8 @@ func (c *cluster) free(conn *masterconn.Conn, id ashlar.SessionID) <-chan error 
 	ctx, done := c.ctx(), make(chan error, 1)
 	go func() {
 		var err error
-		for x := (wire.Tenant{Host: 1}); x.Host != 0 && err == nil; {
-			err = conn.Do(ctx, root, &wire.FindTenant{ID: id, Want: true}, &x)
+		for x := (wire.NFSClient{Gateway: 1}); x.Gateway != 0 && err == nil; {
+			err = conn.Do(ctx, root, &wire.FindNFSClient{ID: id, Want: true}, &x)
 		}
 		done <- err
 	}()
@@ -108,16 +110,16 @@ func TestAHostIsAskedForItsTenant(t *testing.T) {
 		c.busy(b, "one")
 		free := c.free(b, first.turn.ID)
 		var wanted wire.Wanted
-		if c.do(a, &wire.WatchTenants{}, &wanted); !slices.Equal(wanted.Turns, []wire.Turn{first.turn}) {
-			t.Fatalf("wanted are %v", wanted.Turns)
+		if c.do(a, &wire.WatchNFSClients{}, &wanted); !slices.Equal(wanted.Clients, []wire.ClientEpoch{first.turn}) {
+			t.Fatalf("wanted are %v", wanted.Clients)
 		}
-		if err := a.Do(first.ctx, root, putNotes(opening(1, dir, 0), opening(2, dir, wire.ShareWrite)), nil); !errors.Is(err, ashlar.Busy) {
+		if err := a.Do(first.ctx, root, putEntries(opening(1, dir, 0), opening(2, dir, wire.ShareWrite)), nil); !errors.Is(err, ashlar.Busy) {
 			t.Fatalf("opens that exclude each other: %v", err)
 		}
-		first.do(&wire.LeaveTenant{Notes: wire.Notes{List: []wire.Note{{Key: 7, Value: []byte("last")}}}}, nil)
+		first.do(&wire.LeaveNFSClient{NFSEntries: wire.NFSEntries{List: []wire.NFSEntry{{Key: 7, Value: []byte("last")}}}}, nil)
 		ended(t, "after it was left", free)
-		var notes wire.Notes
-		if c.take(a, "one", false).do(&wire.GetNotes{}, &notes); len(notes.List) != 1 || string(notes.List[0].Value) != "last" {
+		var notes wire.NFSEntries
+		if c.take(a, "one", false).do(&wire.GetNFSEntries{}, &notes); len(notes.List) != 1 || string(notes.List[0].Value) != "last" {
 			t.Errorf("its notes are %+v", notes.List)
 		}
 		if err := a.Do(first.ctx, root, &wire.Make{Parent: dir, Name: "late", Type: ashlar.TypeDir}, &wire.Entry{}); !errors.Is(err, ashlar.Fenced) {
@@ -138,13 +140,13 @@ func TestTenantsThatNobodyTakesGo(t *testing.T) {
 		there := func() bool { return conn.Do(c.ctx(), root, &wire.GetAttr{Inode: ino}, &f) == nil }
 		c.take(conn, "hosted", false)
 		silent, kept, empty := c.take(conn, "silent", false), c.take(conn, "kept", true), c.take(conn, "empty", true)
-		for key := range uint64(wire.NotesMax + 1) {
-			silent.do(putNotes(opening(key, ino, wire.ShareRead)), nil)
+		for key := range uint64(wire.NFSEntriesMax + 1) {
+			silent.do(putEntries(opening(key, ino, wire.ShareRead)), nil)
 		}
 		silent.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
 		kept.do(&wire.SetLock{Lock: whole(dir, wire.Exclusive)}, &wire.LockReply{})
 		for _, x := range []*hosted{silent, kept, empty} {
-			x.do(&wire.LeaveTenant{}, nil)
+			x.do(&wire.LeaveNFSClient{}, nil)
 		}
 		c.do(conn, &wire.Remove{Parent: dir, Name: "f"}, &wire.Entry{})
 
@@ -155,9 +157,9 @@ func TestTenantsThatNobodyTakesGo(t *testing.T) {
 		}
 		advance(4 * nfs.SweepEvery)
 		ended(t, "the waiter", waiting)
-		var left wire.TenantList
-		c.do(conn, &wire.ListTenants{Count: true}, &left)
-		if x := left.List; there() || len(x) != 2 || x[0].HostName != "host" || x[1].Name != "kept" || x[1].Locked != 1 {
+		var left wire.NFSClientList
+		c.do(conn, &wire.ListNFSClients{Count: true}, &left)
+		if x := left.List; there() || len(x) != 2 || x[0].GatewayName != "host" || x[1].Name != "kept" || x[1].Locked != 1 {
 			t.Errorf("the file is there, or left are %+v", x)
 		}
 	})

@@ -17,16 +17,16 @@ import (
 func (c *cluster) lapsed(conn *masterconn.Conn, name string, ino ashlar.Inode) *hosted {
 	c.t.Helper()
 	x := c.take(conn, name, false)
-	x.do(putNotes(opening(1, ino, wire.ShareWrite)), nil)
+	x.do(putEntries(opening(1, ino, wire.ShareWrite)), nil)
 	x.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
-	x.do(&wire.LapseTenant{Lapsed: true}, nil)
+	x.do(&wire.ExpireNFSClient{Expired: true}, nil)
 	return x
 }
 
 // comesBack reports whether an expired NFS client was still there.
 func (h *hosted) comesBack() bool {
 	h.c.t.Helper()
-	err := h.conn.Do(h.ctx, root, &wire.LapseTenant{}, nil)
+	err := h.conn.Do(h.ctx, root, &wire.ExpireNFSClient{}, nil)
 	if err != nil && !errors.Is(err, ashlar.Fenced) {
 		h.c.t.Fatal(err)
 	}
@@ -54,12 +54,12 @@ func TestAnExpiredClientGoesWhenAnotherWantsWhatItHolds(t *testing.T) {
 				return !r.Found
 			},
 			func(ino ashlar.Inode) bool {
-				var denied wire.TenantAnswer
+				var denied wire.NFSClientAnswer
 				c.do(mount, &wire.TestShare{Inode: ino, Access: wire.ShareWrite}, &denied)
 				return !denied.Yes
 			},
 			func(ino ashlar.Inode) bool {
-				return mount.Do(rival.ctx, root, putNotes(opening(1, ino, 0)), nil) == nil
+				return mount.Do(rival.ctx, root, putEntries(opening(1, ino, 0)), nil) == nil
 			},
 		}
 		var files []ashlar.Inode
@@ -92,7 +92,7 @@ func TestARequestThatAlreadyWaitsGetsTheLockOfATenantThatLapses(t *testing.T) {
 		x := c.take(conn, "silent", false)
 		x.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
 		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
-		x.do(&wire.LapseTenant{Lapsed: true}, nil)
+		x.do(&wire.ExpireNFSClient{Expired: true}, nil)
 		advance(nfs.SweepEvery + time.Second)
 		ended(t, "the waiter", waiting)
 	})

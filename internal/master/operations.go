@@ -145,7 +145,7 @@ func (l *leaderCore) evaluatedAs(ctx context.Context, o *wire.Operation, as func
 		}
 		reply, err := l.do(ctx, r)
 		if h := meta.AsExpiredHolder(err); h != nil {
-			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
+			if err := l.features.nfs.RemoveBlocker(ctx, h.ClientEpoch); err != nil {
 				return nil, err
 			}
 			continue

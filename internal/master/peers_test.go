@@ -61,7 +61,7 @@ func TestAMasterThatWasRemovedWhileDownSetsItsFilesAsideAndRejoins(t *testing.T)
 		c.down("m3")
 		c.ask(&wire.RemoveMaster{Name: "m3"})
 		c.up("m3")
-		c.awaitProblem("m3", wire.RiskMasterWaiting, "ashlar node add m3 "+c.peer("m3").Addr)
+		c.awaitProblem("m3", wire.ProblemMasterWaiting, "ashlar node add m3 "+c.peer("m3").Addr)
 		if _, err := c.fs.Stat(c.path("m3", replacedDir, LogDir)); err != nil {
 			t.Error(err)
 		}
@@ -77,7 +77,7 @@ func TestAnEmptyMasterAtAnotherAddressDoesNotTakeOverAMember(t *testing.T) {
 		c.wipe("m3")
 		c.peers[2].Addr = c.net.Addr()
 		c.up("m3")
-		c.awaitProblem("m3", wire.RiskMasterWaiting, "ashlar node remove m3 --role master")
+		c.awaitProblem("m3", wire.ProblemMasterWaiting, "ashlar node remove m3 --role master")
 		c.ask(&wire.RemoveMaster{Name: "m3"})
 		c.ask(&wire.AddMaster{Name: "m3", Addr: c.peer("m3").Addr})
 		c.awaitVoters(c.names()...)

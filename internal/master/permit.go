@@ -15,8 +15,8 @@ import (
 
 // sessionKey returns whose the sessions of a holder are. Those of the secret and of nodes are all
 // of 0: a process comes by a certificate, and goes on.
-func sessionKey(h *wire.Holder) wire.KeyID {
-	if h.Kind == wire.HolderKey {
+func sessionKey(h *wire.Principal) wire.KeyID {
+	if h.Kind == wire.PrincipalKey {
 		return h.ID
 	}
 	return 0
@@ -31,11 +31,11 @@ func (l *leaderCore) serve(ctx context.Context, r *rpc.Request) (wire.Message, e
 	if err := l.features.keys.Admit(ctx, r); err != nil {
 		return nil, l.m.wrap(err)
 	}
-	l.features.keyUses.RecordUse(&r.Peer.Holder)
+	l.features.keyUses.RecordUse(&r.Peer.Principal)
 	if err := l.permit(r); err != nil {
 		return nil, err
 	}
-	if h := &r.Peer.Holder; !h.Administers() && mayWait(r.Msg) {
+	if h := &r.Peer.Principal; !h.Administers() && mayWait(r.Msg) {
 		waiting := &l.totals.of(h.ID).waiting
 		defer waiting.Add(-1)
 		if waiting.Add(1) > keyWaitsMax {
@@ -48,7 +48,7 @@ func (l *leaderCore) serve(ctx context.Context, r *rpc.Request) (wire.Message, e
 
 // permit refuses a request in another's session, and one beyond the rights or totals of a key.
 func (l *leaderCore) permit(r *rpc.Request) error {
-	h := &r.Peer.Holder
+	h := &r.Peer.Principal
 	if o, ok := r.Msg.(*wire.Operation); ok {
 		o.Client = r.Peer.Incarnation
 	}
@@ -76,7 +76,7 @@ func permitted(tx meta.Tx, o *wire.Operation) error {
 
 // show returns an answer as it is for the holder who has asked.
 func (l *leaderCore) show(r *rpc.Request, reply wire.Message, err error) (wire.Message, error) {
-	if h := &r.Peer.Holder; err == nil && !h.Administers() {
+	if h := &r.Peer.Principal; err == nil && !h.Administers() {
 		err = l.Read(func(tx meta.Tx) error { return rights.Show(tx, l.m.cfg.Ring, h, r.Msg, reply) })
 	}
 	return reply, l.m.wrap(err)

@@ -146,35 +146,35 @@ func (r *recovery) recentRepair(now clock.Time) error {
 	return r.repaired
 }
 
-func (c *Config) problem(kind, severity, what, next string) *wire.Risk {
-	return &wire.Risk{Kind: kind, Severity: severity, Subject: c.Name, Node: c.Name, What: "master " + c.Name + " " + what, Next: next}
+func (c *Config) problem(kind, severity, what, next string) *wire.Problem {
+	return &wire.Problem{Kind: kind, Severity: severity, Subject: c.Name, Node: c.Name, What: "master " + c.Name + " " + what, Next: next}
 }
 
-func (c *Config) waitingProblem(why, next string) *wire.Risk {
-	return c.problem(wire.RiskMasterWaiting, warning, "is waiting: "+why, next)
+func (c *Config) waitingProblem(why, next string) *wire.Problem {
+	return c.problem(wire.ProblemMasterWaiting, warning, "is waiting: "+why, next)
 }
 
-func (c *Config) behindProblem(e *behindError) *wire.Risk {
-	return c.problem(wire.RiskMastersBehind, unavailable, "refuses to serve: "+status.OneLine(e), behindNext)
+func (c *Config) behindProblem(e *behindError) *wire.Problem {
+	return c.problem(wire.ProblemMastersBehind, unavailable, "refuses to serve: "+status.OneLine(e), behindNext)
 }
 
-func (c *Config) damageProblem(severity string, cause error) *wire.Risk {
+func (c *Config) damageProblem(severity string, cause error) *wire.Problem {
 	next := damagedNext
 	if len(c.knownAddrs(true)) == 0 {
 		next = onlyMasterNext
 	}
-	return c.problem(wire.RiskMasterDamaged, severity, "is damaged: "+status.OneLine(cause), next)
+	return c.problem(wire.ProblemMasterDamaged, severity, "is damaged: "+status.OneLine(cause), next)
 }
 
 // stoppedProblem describes a master that does not run because of its metadata.
 // It returns nil for any other cause.
-func (c *Config) stoppedProblem(cause error) *wire.Risk {
+func (c *Config) stoppedProblem(cause error) *wire.Problem {
 	var behind *behindError
 	switch {
 	case errors.As(cause, &behind):
 		return c.behindProblem(behind)
 	case errors.Is(cause, consensus.ErrDiverged):
-		return c.problem(wire.RiskMastersBehind, atRisk, "has stopped: "+status.OneLine(cause),
+		return c.problem(wire.ProblemMastersBehind, atRisk, "has stopped: "+status.OneLine(cause),
 			"the other masters were restored from a backup; to give up this master's newer metadata, stop its node, "+
 				"rename master/ in its data directory, and start it again; keep the renamed directory, and see "+recoveryPage)
 	case needsRepair(cause):
@@ -184,11 +184,11 @@ func (c *Config) stoppedProblem(cause error) *wire.Risk {
 }
 
 // setWaiting records, and logs once, why this master takes no part yet.
-func (m *Master) setWaiting(p *wire.Risk) {
+func (m *Master) setWaiting(p *wire.Problem) {
 	if old := m.waiting.Swap(p); p == nil || old != nil && *old == *p {
 		return
 	}
-	if p.Kind == wire.RiskMastersBehind {
+	if p.Kind == wire.ProblemMastersBehind {
 		m.log.Error(p.What, "next", p.Next)
 	} else {
 		m.log.Info(p.What, "next", p.Next)
@@ -196,14 +196,14 @@ func (m *Master) setWaiting(p *wire.Risk) {
 }
 
 // problems returns what this master reports about itself.
-func (m *Master) problems() (out []wire.Risk) {
+func (m *Master) problems() (out []wire.Problem) {
 	if p := m.waiting.Load(); p != nil {
 		out = append(out, *p)
 	}
 	if err := m.recovery.damage(); err != nil {
 		out = append(out, *m.cfg.damageProblem(atRisk, err))
 	} else if err := m.recovery.recentRepair(m.clk.Now()); err != nil {
-		out = append(out, *m.cfg.problem(wire.RiskMasterRepaired, warning, "was rebuilt from another master: "+status.OneLine(err),
+		out = append(out, *m.cfg.problem(wire.ProblemMasterRepaired, warning, "was rebuilt from another master: "+status.OneLine(err),
 			"check the disk that holds "+m.cfg.Dir+"; this warning ends after an hour, or when you restart the node"))
 	}
 	if u, err := m.cfg.FS.Usage(m.cfg.Dir); err == nil {

@@ -41,7 +41,7 @@ func TestADamagedMasterRebuildsItself(t *testing.T) {
 			c.mkdir(damage.name)
 			c.up(victim)
 			if damage.rebuilt {
-				c.awaitProblem(victim, wire.RiskMasterRepaired, "")
+				c.awaitProblem(victim, wire.ProblemMasterRepaired, "")
 			}
 			c.awaitHealthy(victim)
 			if now, _ := c.running[victim].Member(); now != id {
@@ -70,8 +70,8 @@ func TestTwoDamagedStoresAreRebuiltFromTheThird(t *testing.T) {
 		}
 		c.up(stopped)
 		_ = c.running[stopped].Scrub() // unless the start has found the damage
-		c.awaitProblem(stopped, wire.RiskMasterRepaired, "checksum")
-		c.awaitProblem(leader, wire.RiskMasterRepaired, "IDENTITY")
+		c.awaitProblem(stopped, wire.ProblemMasterRepaired, "checksum")
+		c.awaitProblem(leader, wire.ProblemMasterRepaired, "IDENTITY")
 		c.awaitHealthy(names...)
 		c.ok(errors.Join(c.running[leader].Scrub(), c.running[stopped].Scrub()))
 		c.wantDirs("first")
@@ -79,8 +79,8 @@ func TestTwoDamagedStoresAreRebuiltFromTheThird(t *testing.T) {
 		c.ok(c.conn.Leader().Call(c.ctx(), &wire.GetStatusPage{Limit: wire.StatusPageMax}, &reply))
 		st, err := reply.Get()
 		c.ok(err)
-		if !slices.ContainsFunc(st.Problems, func(p wire.Risk) bool {
-			return p.Kind == wire.RiskMasterRepaired && strings.Contains(p.What, "checksum")
+		if !slices.ContainsFunc(st.Problems, func(p wire.Problem) bool {
+			return p.Kind == wire.ProblemMasterRepaired && strings.Contains(p.What, "checksum")
 		}) {
 			t.Errorf("status does not name the damage: %+v", st.Problems)
 		}
@@ -95,7 +95,7 @@ func TestADamagedOnlyMasterKeepsItsFiles(t *testing.T) {
 		table, current := c.file("m1", "store/db-*/*.sst"), c.file("m1", "store/CURRENT")
 		c.ok(c.fs.Rename(current, current+".away"))
 		c.up("m1")
-		c.awaitProblem("m1", wire.RiskMasterDamaged, restorePage)
+		c.awaitProblem("m1", wire.ProblemMasterDamaged, restorePage)
 		c.down("m1")
 		if _, err := c.fs.Stat(table); err != nil {
 			t.Fatal(err)
@@ -147,7 +147,7 @@ func TestARestoredMasterElectsNoLeaderThatLacksCommittedEntries(t *testing.T) {
 		c.down(names...)
 		restore()
 		c.up(names[1], names[2])
-		c.awaitProblem(names[1], wire.RiskMastersBehind, "disk /disk of node d1")
+		c.awaitProblem(names[1], wire.ProblemMastersBehind, "disk /disk of node d1")
 		c.wantNoLeader()
 		c.up(names[0])
 		c.wantDirs("acknowledged")
@@ -169,10 +169,10 @@ func TestRestoredMastersWaitForTheDisksAndRefuseToServe(t *testing.T) {
 		down.away.Store(true)
 		late.away.Store(true)
 		c.up("m1")
-		c.awaitProblem("m1", wire.RiskMasterWaiting, "start d1, d2")
+		c.awaitProblem("m1", wire.ProblemMasterWaiting, "start d1, d2")
 		c.wantNoLeader()
 		late.away.Store(false)
-		c.awaitProblem("m1", wire.RiskMastersBehind, restorePage)
+		c.awaitProblem("m1", wire.ProblemMastersBehind, restorePage)
 		c.wantNoLeader()
 	})
 }
@@ -202,7 +202,7 @@ func TestALateDiskStopsRestoredMastersAndNoInodeIsReused(t *testing.T) {
 		if err := late.client.Call(c.ctx(), c.peer("m1").Addr, q, &wire.LeaderPositions{}); !errors.Is(err, ashlar.Fenced) {
 			t.Fatalf("a position of the lost history: %v", err)
 		}
-		c.awaitProblem("m1", wire.RiskMastersBehind, "node d2")
+		c.awaitProblem("m1", wire.ProblemMastersBehind, "node d2")
 		if c.running["m1"].Leads() {
 			t.Error("it still serves")
 		}
@@ -249,10 +249,10 @@ func TestEmptyMastersFoundNoSecondCluster(t *testing.T) {
 		c.wipe("m3")
 		c.up("m2", "m3")
 		for _, name := range []string{"m2", "m3"} {
-			c.awaitProblem(name, wire.RiskMasterWaiting, "start the master at "+c.peer("m1").Addr)
+			c.awaitProblem(name, wire.ProblemMasterWaiting, "start the master at "+c.peer("m1").Addr)
 		}
 		c.up("m1")
-		c.awaitProblem("m3", wire.RiskMasterWaiting, "no leader")
+		c.awaitProblem("m3", wire.ProblemMasterWaiting, "no leader")
 		c.wantNoLeader()
 		c.down("m2")
 		restore2()
@@ -270,7 +270,7 @@ func TestAnEmptyMasterFoundsNoClusterOverUsedDisks(t *testing.T) {
 		c.wipe("m1")
 		c.tune = func(cfg *Config) { cfg.recovery = newRecovery(); cfg.recovery.addContact(disk.addr, false) }
 		c.up("m1")
-		c.awaitProblem("m1", wire.RiskMasterWaiting, "disk /disk of node d1 belongs to an existing cluster")
+		c.awaitProblem("m1", wire.ProblemMasterWaiting, "disk /disk of node d1 belongs to an existing cluster")
 		c.wantNoLeader()
 	})
 }
@@ -284,9 +284,9 @@ func TestAnEmptyMasterWaitsForANodeThatDoesNotReportItsDisks(t *testing.T) {
 		disk.away.Store(true)
 		c.tune = func(cfg *Config) { cfg.recovery = newRecovery(); cfg.recovery.addContact(disk.addr, false) }
 		c.up("m1")
-		c.awaitProblem("m1", wire.RiskMasterWaiting, "the node at "+disk.addr+" does not report")
+		c.awaitProblem("m1", wire.ProblemMasterWaiting, "the node at "+disk.addr+" does not report")
 		disk.away.Store(false)
-		c.awaitProblem("m1", wire.RiskMasterWaiting, "belongs to an existing cluster")
+		c.awaitProblem("m1", wire.ProblemMasterWaiting, "belongs to an existing cluster")
 		c.wantNoLeader()
 
 		disk.stop() // The advice for a node that is gone is a restart.

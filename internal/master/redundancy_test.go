@@ -53,7 +53,7 @@ func (s *growingSite) awaitRedundancy() {
 
 func (s *growingSite) stopNode(i int) {
 	s.servers[i].stop()
-	s.administrator().Problem(wire.RiskNodeDown, s.servers[i].name)
+	s.administrator().Problem(wire.ProblemNodeDown, s.servers[i].name)
 }
 
 func (s *growingSite) want(pool string, replicas, writeMin int) {
@@ -109,7 +109,7 @@ func TestPoolsWithoutAChoiceGainReplicasAsNodesJoin(t *testing.T) {
 			s.want("default", 3, 2)
 			s.want("early", 3, 2)
 		}
-		s.administrator().Healthy(wire.RiskMastersCount)
+		s.administrator().Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -161,17 +161,17 @@ func TestAnUpgradedPoolIsReportedButNotChanged(t *testing.T) {
 			s.forgetChoice()
 			s.addNode()
 			a := s.administrator()
-			problem := a.Problem(wire.RiskPoolExposed, "can lose acknowledged writes\n.*to keep every write on two nodes: ashlar pool set default .*--write-min 2")
+			problem := a.Problem(wire.ProblemPoolExposed, "can lose acknowledged writes\n.*to keep every write on two nodes: ashlar pool set default .*--write-min 2")
 			time.Sleep(time.Minute) //nolint:forbidigo // in the bubble
 			s.want("default", int(x.replicas), 1)
 			if x.confirm != nil {
 				s.update(*x.confirm)
-				a.Healthy(wire.RiskMastersCount)
+				a.Healthy(wire.ProblemMastersCount)
 				s.want("default", int(x.replicas), 1)
 				return
 			}
 			a.Follow(problem.Next)
-			a.Healthy(wire.RiskMastersCount)
+			a.Healthy(wire.ProblemMastersCount)
 			s.want("default", 3, 2)
 		})
 	}
@@ -181,9 +181,9 @@ func TestTwoReplicasOnTwoNodesAreNoDecisionForThreeNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGrowingSite(t, 0, 2)
 		s.update(admin.PoolOptions{Replicas: 2})
-		s.administrator().Healthy(wire.RiskMastersCount)
+		s.administrator().Healthy(wire.ProblemMastersCount)
 		s.addNode()
-		s.administrator().Problem(wire.RiskPoolExposed, "has only 2 replicas")
+		s.administrator().Problem(wire.ProblemPoolExposed, "has only 2 replicas")
 		s.want("default", 2, 1)
 	})
 }
@@ -194,12 +194,12 @@ func TestAWriteMinThatWasLoweredInAnOutageIsReportedAfterwards(t *testing.T) {
 		a := s.administrator()
 		s.stopNode(1)
 		s.stopNode(2)
-		a.Follow(a.Problem(wire.RiskGroupsReadOnly, "or lower write-min").Next, "pool set")
+		a.Follow(a.Problem(wire.ProblemGroupsReadOnly, "or lower write-min").Next, "pool set")
 		for i, f := range s.servers[1:] {
 			s.fakeServerAt(f.name, f.addr, 2, byte(i+2))
 		}
-		a.Follow(a.Problem(wire.RiskPoolExposed, "has only write-min 1").Next)
-		a.Healthy(wire.RiskMastersCount)
+		a.Follow(a.Problem(wire.ProblemPoolExposed, "has only write-min 1").Next)
+		a.Healthy(wire.ProblemMastersCount)
 		s.want("default", 3, 2)
 	})
 }
@@ -212,7 +212,7 @@ func TestAPoolIsNotRaisedOntoADiskThatItWouldFill(t *testing.T) {
 		}
 		time.Sleep(time.Second) //nolint:forbidigo // in the bubble
 		small := s.addNode()
-		s.administrator().Problem(wire.RiskPoolExposed, "check that the disks have space for a third replica")
+		s.administrator().Problem(wire.ProblemPoolExposed, "check that the disks have space for a third replica")
 		s.want("default", 2, 1)
 		small.snapshot(func() { small.disks[0].Total, small.disks[0].Free = 1<<40, 1<<40 })
 		eventually(t, "the pool is raised", func() bool { return s.status().Pools[0].Replicas == 3 })
@@ -224,16 +224,16 @@ func TestWriteMinFollowsTheReplicasWithoutStoppingWrites(t *testing.T) {
 		s := newGrowingSite(t, 1, 3)
 		a := s.administrator()
 		s.setPool(wire.SetPool{Pause: true})
-		a.Follow(a.Problem(wire.RiskPoolOneReplica, "to keep three replicas").Next)
+		a.Follow(a.Problem(wire.ProblemPoolOneReplica, "to keep three replicas").Next)
 		time.Sleep(time.Minute) //nolint:forbidigo // in the bubble
 		s.want("default", 3, 1)
 		s.setPool(wire.SetPool{Resume: true})
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 		s.want("default", 3, 2)
 
 		s.update(admin.PoolOptions{Replicas: 2, Force: true})
 		s.want("default", 2, 1)
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 		s.update(admin.PoolOptions{Replicas: 3})
 		s.want("default", 3, 2)
 	})

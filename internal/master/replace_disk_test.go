@@ -85,17 +85,17 @@ func TestAReplacedDiskStaysWhileAPrimaryCannotReportItsUnreadableBlocks(t *testi
 
 func TestAdviceForADiskWithoutSpaceMovesDataOffItOnEveryRecommendedLayout(t *testing.T) {
 	for _, l := range diskLayouts {
-		filling := wire.RiskPoolFilling // the disk limits the whole pool
+		filling := wire.ProblemPoolFilling // the disk limits the whole pool
 		if l.spare {
-			filling = wire.RiskDiskFilling
+			filling = wire.ProblemDiskFilling
 		}
-		for kind, free := range map[string]uint64{wire.RiskDiskFull: 0, filling: 5 << 30} {
+		for kind, free := range map[string]uint64{wire.ProblemDiskFull: 0, filling: 5 << 30} {
 			t.Run(fmt.Sprint(l.name, "/", kind), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { followSpaceAdvice(newDiskSite(t, l), kind, free) })
 			})
 		}
 		for _, free := range []uint64{0, 5000} {
-			t.Run(fmt.Sprint(l.name, "/", wire.RiskDiskInodes, "/", free), func(t *testing.T) {
+			t.Run(fmt.Sprint(l.name, "/", wire.ProblemDiskInodes, "/", free), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { followInodesAdvice(newDiskSite(t, l), free) })
 			})
 		}
@@ -122,7 +122,7 @@ func followInodesAdvice(s *diskSite, free uint64) {
 	if err := f.leader.Call(s.ctx(), m, nil); err != nil {
 		s.t.Fatal(err)
 	}
-	s.Follow(s.Problem(wire.RiskDiskInodes, "disk 1 ").Next, "disk replace", "DIRECTORY=/new")
+	s.Follow(s.Problem(wire.ProblemDiskInodes, "disk 1 ").Next, "disk replace", "DIRECTORY=/new")
 	eventually(s.t, "the disk is removed", func() bool { return s.status().Disks[0].ID != 1 })
 	s.healthy()
 }
@@ -133,10 +133,10 @@ func TestAnAbsentDiskStaysUntilAPoolWithFewerReplicasIsScrubbed(t *testing.T) { 
 		s.unmount()
 		s.setPool(wire.SetPool{Replicas: 1})
 		s.keepsDisk("it was not removed")
-		s.Problem(wire.RiskDiskOffline, "do not erase the disk.*ashlar disk scrub DISK --wait")
+		s.Problem(wire.ProblemDiskOffline, "do not erase the disk.*ashlar disk scrub DISK --wait")
 		s.change(s.servers[0].stop)
 		<-time.After(time.Minute)
-		s.Problem(wire.RiskNodeDown, "do not empty its disks")
+		s.Problem(wire.ProblemNodeDown, "do not empty its disks")
 		if err := s.adminConn().RemoveDisk(s.ctx(), 1, false); !errors.Is(err, ashlar.Busy) {
 			t.Fatalf("the removal before the scrub returns %v", err)
 		}
@@ -150,7 +150,7 @@ func TestAnAbsentDiskStaysUntilAPoolWithFewerReplicasIsScrubbed(t *testing.T) { 
 				t.Fatal(err)
 			}
 		}
-		s.Problem(wire.RiskNodeDown, "it holds no data")
+		s.Problem(wire.ProblemNodeDown, "it holds no data")
 		if err := s.adminConn().RemoveDisk(s.ctx(), 1, false); err != nil {
 			t.Fatal(err)
 		}
@@ -170,7 +170,7 @@ func TestNoAdviceNamesTheDirectoryOrDeviceThatANewDiskUses(t *testing.T) {
 			}
 		}
 		advice := func(pattern string) string {
-			next := s.Problem(wire.RiskDiskFailed, pattern).Next
+			next := s.Problem(wire.ProblemDiskFailed, pattern).Next
 			if strings.Contains(next, "/disk1") || strings.Contains(next, "/dev/sdb") || strings.Contains(next, "mount its file system") {
 				t.Errorf("the advice points at the new disk: %s", next)
 			}
@@ -179,7 +179,7 @@ func TestNoAdviceNamesTheDirectoryOrDeviceThatANewDiskUses(t *testing.T) {
 		record(0, "OLD")
 		s.setPool(wire.SetPool{Pause: true})
 		s.fail("smoke")
-		s.Follow(s.Problem(wire.RiskDiskFailed, "file system at /disk1 .*/dev/sdb").Next, "disk replace")
+		s.Follow(s.Problem(wire.ProblemDiskFailed, "file system at /disk1 .*/dev/sdb").Next, "disk replace")
 		record(2, "NEW")
 		advice("(?s)formerly /disk1.*disk 3 replaces it.*the disk is on a former drive .serial number OLD.$")
 		if d := s.status().Disks; d[0].ReplacedBy != 3 || d[0].PathUsedBy != 3 || d[2].PathUsedBy != 0 {

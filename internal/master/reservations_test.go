@@ -16,8 +16,8 @@ func TestAnAllowanceIsOfWhatEveryDiskKeeps(t *testing.T) {
 		conn := c.dial("client")
 		root := c.makeVolume(conn)
 		allowed := func() uint64 {
-			var r wire.AllowanceReply
-			c.do(conn, &wire.GetAllowance{Inode: root}, &r)
+			var r wire.SpaceReservation
+			c.do(conn, &wire.GetSpaceReservation{Inode: root}, &r)
 			return r.Bytes
 		}
 		for k, f := range servers {

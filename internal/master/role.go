@@ -348,7 +348,7 @@ func (r *Role) handle() {
 	(&Master{}).handle(known)
 	for k, h := range known {
 		r.cfg.Server.Handle(k, r.whenActive(func(ctx context.Context, q *rpc.Request) (wire.Message, error) {
-			if w, ok := q.Msg.(*wire.Witness); ok && nodeOnly(q) == nil {
+			if w, ok := q.Msg.(*wire.AnnounceProcess); ok && nodeOnly(q) == nil {
 				r.cfg.recovery.addContact(w.Addr, w.Member != 0)
 			}
 			t := r.now.Load()

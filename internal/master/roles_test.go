@@ -236,7 +236,7 @@ func (c *roles) awaitHealthy(names ...string) {
 func (c *roles) awaitProblem(name, kind, text string) {
 	c.t.Helper()
 	eventually(c.t, fmt.Sprintf("%s reports %s with %q", name, kind, text), func() bool {
-		return slices.ContainsFunc(c.state(name).Problems, func(p wire.Risk) bool {
+		return slices.ContainsFunc(c.state(name).Problems, func(p wire.Problem) bool {
 			return p.Kind == kind && strings.Contains(p.What+" "+p.Next, text)
 		})
 	})

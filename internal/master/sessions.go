@@ -144,12 +144,12 @@ func (l *leaderCore) superseded(o *wire.Operation) bool {
 }
 
 func (l *leaderCore) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	q, key := r.Msg.(*wire.SessionOpen), sessionKey(&r.Peer.Holder)
+	q, key := r.Msg.(*wire.SessionOpen), sessionKey(&r.Peer.Principal)
 	var made *session.Session
 	req := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		s, existed, err := session.Make(tx, env.Now, &session.Request{Name: q.Name, Incarnation: q.Incarnation, Nonce: q.Nonce, Leases: q.Leases, Process: q.Process, Key: key})
 		if err == nil {
-			err = checkSessionLimit(tx, &r.Peer.Holder)
+			err = checkSessionLimit(tx, &r.Peer.Principal)
 		}
 		if err != nil {
 			tx.Rollback()

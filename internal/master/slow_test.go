@@ -50,7 +50,7 @@ func TestANodeWithASlowLinkStopsBeingPrimaryUnderEveryLeader(t *testing.T) {
 			c.fakeServer(name, 1, byte(i+1)).reportSlowLink("s2")
 		}
 		a := c.administrator()
-		a.Problem(wire.RiskLinkSlow, "node s2 has a slow network link: a round trip takes 40.0 ms, compared with 1.0 ms .*\n.*: ashlar node drain s2$")
+		a.Problem(wire.ProblemLinkSlow, "node s2 has a slow network link: a round trip takes 40.0 ms, compared with 1.0 ms .*\n.*: ashlar node drain s2$")
 		eventually(t, "s2 is the primary of no group", func() bool {
 			return !slices.ContainsFunc(c.status().Groups, func(g wire.GroupStatus) bool {
 				return slices.ContainsFunc(g.Members, func(m wire.MemberStatus) bool { return m.Primary && m.Node == "s2" })
@@ -72,10 +72,10 @@ func TestANodeWithASlowLinkStopsBeingPrimaryUnderEveryLeader(t *testing.T) {
 
 		c.do(c.dial("admin"), &wire.SetNode{Name: "s2", Drain: true}, nil)
 		eventually(t, "the drained node is no longer reported as slow", func() bool {
-			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return p.Kind == wire.RiskLinkSlow })
+			return !slices.ContainsFunc(c.status().Problems, func(p wire.Problem) bool { return p.Kind == wire.ProblemLinkSlow })
 		})
 		c.start(c.peers[slices.IndexFunc(c.peers, func(p Peer) bool { return c.nodes[p.Name] == nil })])
-		a.Healthy(wire.RiskDiskDrained)
+		a.Healthy(wire.ProblemDiskDrained)
 	})
 }
 
@@ -107,7 +107,7 @@ func TestAVerySlowDiskIsDrainedOnceAndWithoutLosingRedundancy(t *testing.T) {
 			}
 			return st.Disks[0].State == "drained"
 		})
-		s.Follow(s.Problem(wire.RiskDiskDrained, "because it was very slow: a synced write takes 1000.0 ms").Next, "disk undrain")
+		s.Follow(s.Problem(wire.ProblemDiskDrained, "because it was very slow: a synced write takes 1000.0 ms").Next, "disk undrain")
 		s.stayUndrained("an administrator has undrained it")
 	})
 }
@@ -119,7 +119,7 @@ func TestAVerySlowDiskStaysWhileItIsNeeded(t *testing.T) {
 		s.slowDown(time.Second)
 		s.stayUndrained("the other disks have little space")
 		s.servers[2].setFree(90 << 30)
-		s.Problem(wire.RiskDiskDrained, "very slow")
+		s.Problem(wire.ProblemDiskDrained, "very slow")
 
 		s.servers[2].snapshot(func() { s.servers[2].disks[0].Error = "smoke" })
 		eventually(t, "the slow disk has taken over", func() bool { st := s.status(); return st.Redundant && st.Disks[0].Groups > 0 })
@@ -135,7 +135,7 @@ func TestAVerySlowDiskReturnsWhenItsSpaceIsNeeded(t *testing.T) {
 		},
 		"a failed disk fits nowhere else": func(s *diskSite) {
 			s.servers[1].setFree(0)
-			s.Problem(wire.RiskDiskFull, "on s2")
+			s.Problem(wire.ProblemDiskFull, "on s2")
 			s.servers[2].report(func(d *wire.DiskInfo) { d.Error = "smoke" })
 		},
 	} {
@@ -143,7 +143,7 @@ func TestAVerySlowDiskReturnsWhenItsSpaceIsNeeded(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 4, disks: 1})
 				s.slowDown(time.Second)
-				s.Problem(wire.RiskDiskDrained, "very slow")
+				s.Problem(wire.ProblemDiskDrained, "very slow")
 				cause(s)
 				eventually(t, "the slow disk is in service", func() bool { st := s.status(); return st.Redundant && st.Disks[0].State == "ok" })
 			})

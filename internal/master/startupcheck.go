@@ -130,7 +130,7 @@ func (s *startupCheck) round(ctx context.Context) (*consensus.Limit, error) {
 	if !late { // an earlier response stands in for a voter that has failed since
 		peerLog = newerLog(peerLog, voters.absentLog)
 	}
-	var waiting *wire.Risk
+	var waiting *wire.Problem
 	switch {
 	case contradicted:
 		waiting = m.cfg.behindProblem(newest)

@@ -22,7 +22,7 @@ import (
 func (l *leaderCore) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.GetStatusPage)
 	page := &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
-	reply, err := l.getStatus(ctx, page, r.Peer.Holder.Administers())
+	reply, err := l.getStatus(ctx, page, r.Peer.Principal.Administers())
 	if errors.Is(err, ashlar.Corrupt) && l.m.recovery.damage() != nil {
 		err = ashlar.E("status", ashlar.NotReady, "", err) // the client then asks each master about itself
 	}

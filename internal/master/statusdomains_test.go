@@ -23,7 +23,7 @@ func TestMastersWithoutDisksThatShareARackAreReportedUntilOneMoves(t *testing.T)
 
 		c.do(c.dial("admin"), &wire.SetPool{Name: "default", Update: true, Domain: ashlar.DomainRack}, nil)
 		a := c.administrator()
-		a.Problem(wire.RiskMastersShareRack, "masters m1, m2 are in rack r1")
+		a.Problem(wire.ProblemMastersShareRack, "masters m1, m2 are in rack r1")
 		eventually(t, "the cluster is degraded, with nothing to wait for", func() bool {
 			s := c.status()
 			return s.Health == placement.StateDegraded && s.Settled

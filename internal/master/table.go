@@ -87,7 +87,7 @@ func (l *leaderCore) Evaluate(ctx context.Context, by *rpc.Peer, o *wire.Operati
 				env = &own
 				adjust(env)
 			}
-			addEvents := op.Audit(audit.ForS3Client(l.info.Events(tx, by), &by.Holder, o), &by.Holder, o)
+			addEvents := op.Audit(audit.ForS3Client(l.info.Events(tx, by), &by.Principal, o), &by.Principal, o)
 			reply, note, err := eval(tx, env)
 			// A retry gets the stored result and no note, so its events are not added twice (I-3).
 			if err == nil && note != "" {

@@ -23,7 +23,7 @@ import (
 // dataChanges are the changes that applications cause. They need no row in the operation table.
 const dataChanges = `CloneTemporary SetAttr Make Link Remove Rename SetXattr RemoveXattr Reserve Commit Commits Grow Accessed Journal JournalCommit
 	Replay ReserveInodes Clone CloneInto CloneTogether SetImageWriter SetLock SetName DelegateLocks ReturnLocks ReclaimLocks
-	TakeTenant AdoptTenant LapseTenant WatchVolume
+	TakeNFSClient ExpireNFSClient WatchVolume
 	StageFiles StageFilesIn PutObject DeleteObject ExpireObject SetObject SetObjectACL BeginUpload ClaimPart CommitPart AbortUpload ImportEntry ImportObject RestoreObject`
 
 func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {
@@ -41,7 +41,7 @@ func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {
 			case op == nil && slices.Contains(strings.Fields(dataChanges), reflect.TypeOf(m).Elem().Name()):
 			case op == nil || op.Audit == nil:
 				t.Errorf("%T needs a row with an audit rule", m)
-			case strings.HasSuffix(fmt.Sprintf("%T", m), "Tenant"), kind == (&wire.PutNotes{}).Kind(): // only for an NFS client
+			case strings.HasSuffix(fmt.Sprintf("%T", m), "Tenant"), kind == (&wire.PutNFSEntries{}).Kind(): // only for an NFS client
 			case errors.Is(conn.Do(c.ctx(), root, m, nil), ashlar.Unsupported):
 				t.Errorf("nothing evaluates %T", m)
 			}
@@ -62,11 +62,11 @@ func TestATaskThatKeepsFailingIsAHealthProblem(t *testing.T) {
 		a := c.administrator()
 		failing.Store(true)
 		advance(leader.FailingAfter)
-		a.Problem(wire.RiskTaskFailing, "unable to recalculate quota usage for 1m.*\n.*log of node m1 and restart")
+		a.Problem(wire.ProblemTaskFailing, "unable to recalculate quota usage for 1m.*\n.*log of node m1 and restart")
 		c.stop("m1")
 		failing.Store(false)
 		c.start(c.peer("m1"))
-		a.Healthy(wire.RiskMastersCount)
+		a.Healthy(wire.ProblemMastersCount)
 	})
 }
 
@@ -89,9 +89,9 @@ func TestAPrimaryThatKeepsRefusingWorkIsAHealthProblem(t *testing.T) {
 			return nil
 		})
 		advance(leader.FailingAfter)
-		a.Problem(wire.RiskTaskFailing, "continue pending truncations .*: placement group")
-		a.Problem(wire.RiskTaskFailing, "remove deleted data .*: placement group")
+		a.Problem(wire.ProblemTaskFailing, "continue pending truncations .*: placement group")
+		a.Problem(wire.ProblemTaskFailing, "remove deleted data .*: placement group")
 		respond(nil)
-		a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
+		a.Healthy(wire.ProblemMastersCount, wire.ProblemPoolOneReplica)
 	})
 }

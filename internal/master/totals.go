@@ -65,12 +65,12 @@ func (t *headroom) take(n, limit int, now clock.Time, count func() int) bool {
 	return true
 }
 
-func tooMany(h *wire.Holder, kind ashlar.Kind, limit int, what string) error {
+func tooMany(h *wire.Principal, kind ashlar.Kind, limit int, what string) error {
 	return ashlar.E("", kind, "", fmt.Errorf("key %s has reached its limit of %d %s; move some of its clients to another key", h.Name, limit, what))
 }
 
 // checkSessionLimit refuses a session that was just made, if it is one too many.
-func checkSessionLimit(tx meta.Tx, h *wire.Holder) error {
+func checkSessionLimit(tx meta.Tx, h *wire.Principal) error {
 	if h.Administers() {
 		return nil
 	}
@@ -83,7 +83,7 @@ func checkSessionLimit(tx meta.Tx, h *wire.Holder) error {
 
 // charge counts what a key's request may add. Others wait for a hello and for leases, so these
 // are not refused: their files are not kept open.
-func (l *leaderCore) charge(tx meta.Tx, h *wire.Holder, m wire.Message) error {
+func (l *leaderCore) charge(tx meta.Tx, h *wire.Principal, m wire.Message) error {
 	var opens, locks bool
 	switch m := m.(type) {
 	case *wire.Operation:

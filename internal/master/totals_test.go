@@ -38,7 +38,7 @@ func TestTheLocksOfAllSessionsOfAKeyCountTogether(t *testing.T) {
 			key.StoreMark(tx, key.Locker(ashlar.SessionID(1+n%2), ashlar.InPartition[ashlar.Inode](key.VolumePartition, n)))
 		}
 		lock := func(id wire.KeyID, as wire.LockType) error {
-			return l.charge(tx, &wire.Holder{ID: id}, &wire.Operation{Body: &wire.SetLock{Lock: wire.Lock{Type: as}}})
+			return l.charge(tx, &wire.Principal{ID: id}, &wire.Operation{Body: &wire.SetLock{Lock: wire.Lock{Type: as}}})
 		}
 		if err := lock(7, wire.Shared); !errors.Is(err, ashlar.NoLocks) {
 			t.Errorf("one more: %v", err)
@@ -50,7 +50,7 @@ func TestTheLocksOfAllSessionsOfAKeyCountTogether(t *testing.T) {
 }
 
 func TestLostSessionsCountTowardsAKeyUntilTheyAreSwept(t *testing.T) {
-	tx, h := new(metatest.Mem), &wire.Holder{Kind: wire.HolderKey, ID: 7}
+	tx, h := new(metatest.Mem), &wire.Principal{Kind: wire.PrincipalKey, ID: 7}
 	var s *session.Session
 	for range keySessionsMax + 1 {
 		s, _, _ = session.Make(tx, 0, &session.Request{Incarnation: 1, Key: h.ID})

@@ -128,7 +128,7 @@ func TestALaterCapabilityIsActivatedWhenAllNodesHaveIt(t *testing.T) {
 					t.Fatalf("got %v, want a refusal that names the node", err)
 				}
 				c.do(conn, &wire.PutDocuments{Documents: []wire.Document{{Name: "gateway/old", Version: gateway.Revision, Delete: true}}}, gateway)
-				c.administrator().Problem(wire.RiskUpgradeUnfinished, "ashlar upgrade finish")
+				c.administrator().Problem(wire.ProblemUpgradeUnfinished, "ashlar upgrade finish")
 				if err := activate(c); err != nil || c.activeCapability() != wire.LatestCapability {
 					t.Errorf("capability %d is active: %v", c.activeCapability(), err)
 				}

@@ -62,6 +62,6 @@ func (c alertCluster) Look(ctx context.Context) (*alert.Look, error) {
 	return r.ForAlerts(), nil
 }
 
-func (c alertCluster) Leaderless(ctx context.Context) wire.Risk {
+func (c alertCluster) Leaderless(ctx context.Context) wire.Problem {
 	return health.WithoutLeader(ctx, c.n.conn, nil).ForAlerts().Problems[0]
 }

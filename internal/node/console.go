@@ -96,7 +96,7 @@ func (n *Node) consoleLink(port *console.Port, gate *access.Gate, r *rpc.Request
 	if err != nil {
 		return nil, ashlar.E("console", ashlar.NotReady, n.conf.Name, err)
 	}
-	token, err := gate.Link(wire.Clip(m.Name, linkNameMax)+"@"+r.Peer.Holder.String(), role, r.Peer.Holder.ID)
+	token, err := gate.Link(wire.Clip(m.Name, linkNameMax)+"@"+r.Peer.Principal.String(), role, r.Peer.Principal.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -164,7 +164,7 @@ func nfsConfig(n *Node, c *client.Client) nfs.Config {
 		Name: n.conf.Name, NoDelegations: n.conf.Gateway.NoNFSDelegations, Lease: plumbing.Sessions(c),
 		TLS: nfs.TLS{
 			Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey,
-			IdentifyPredecessorKey: func(certificate []byte) (wire.Holder, error) {
+			IdentifyPredecessorKey: func(certificate []byte) (wire.Principal, error) {
 				return enrol.IdentifyPredecessorKey(certificate, n.ring.Secret(), n.leader, n.conn)
 			},
 		},

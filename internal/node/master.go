@@ -24,7 +24,7 @@ func (n *Node) startMaster() (err error) {
 		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, Cluster: c.Cluster, Secret: n.firstSecret(), Ring: n.ring,
 		Dir: n.masterDir(), Tables: n.files.tables, FS: n.fs, Server: n.server, RPC: n.client, Clock: n.clock, Logger: n.log,
 		Lease: c.Timing.Lease, Dead: c.Timing.Dead, Renew: c.Timing.Renew, Meter: &n.meter,
-		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoProofOfDeath: c.Timing.NoWitness, Chunkserver: c.Chunkserver,
+		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoProofOfDeath: c.Timing.NoProofOfDeath, Chunkserver: c.Chunkserver,
 		ConsensusTick: c.Timing.Election / electionTicks, ElectionTicks: electionTicks,
 		CacheBytes: cmp.Or(int64(c.MetadataCache), kv.CacheFor(usableMemory(os.DirFS("/")))),
 		Fatal: func(err error) {

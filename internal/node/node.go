@@ -254,7 +254,7 @@ func (n *Node) start(ctx context.Context) error {
 // The node must do so before it takes its first lease.
 func (n *Node) openWitnesses(ctx context.Context) {
 	c := masterconn.LivenessConfig{RPC: n.client, Leader: n.leader, Addr: n.conf.Advertise, Member: n.master.Member, Logger: n.log}
-	if n.conf.Timing.NoWitness {
+	if n.conf.Timing.NoProofOfDeath {
 		n.process = 0
 	} else {
 		c.Watchdog = watchdog.Start(n.process, n.log)

@@ -82,7 +82,7 @@ func caller(conf client.Config) adminconn.Caller {
 
 // DialBuckets opens a session for the objects in buckets. conf must authenticate as an
 // administrator. openFile enables direct reads of chunks on this machine, and may be nil.
-func DialBuckets(ctx context.Context, conf client.Config, openFile func(string, *wire.FilesBeside) (object.ChunkFile, error)) (*bucket.Store, error) {
+func DialBuckets(ctx context.Context, conf client.Config, openFile func(string, *wire.DirectFiles) (object.ChunkFile, error)) (*bucket.Store, error) {
 	c, clk := caller(conf), clienthook.SettingsOf(&conf).Clock
 	if c.Ring == nil {
 		var err error

@@ -39,12 +39,12 @@ type AddressNode struct {
 	Spare []netip.Addr `json:"spare,omitempty"`
 	// Unable lists the addresses that the gateway cannot hold, with the reasons.
 	Unable map[netip.Addr]string `json:"unable,omitempty"`
-	// Lapsed lists some addresses that have expired, although the gateway was to keep them.
-	Lapsed map[netip.Addr]AddressLapse `json:"lapsed,omitempty"`
+	// Expired lists some addresses that have expired, although the gateway was to keep them.
+	Expired map[netip.Addr]AddressExpiry `json:"lapsed,omitempty"`
 }
 
-// AddressLapse says that a gateway could not renew an address in time.
-type AddressLapse struct {
+// AddressExpiry says that a gateway could not renew an address in time.
+type AddressExpiry struct {
 	Epoch uint64 `json:"turn"` // of the claim that ended
 	// Stalled is for how many milliseconds the gateway's process did not run. It is 0 if the masters were late instead.
 	Stalled int64 `json:"stalled_ms,omitempty"`

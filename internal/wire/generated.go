@@ -129,8 +129,8 @@ var messages = map[Kind]description{
 	145:  {func() Message { return new(Merge) }, false},
 	146:  {func() Message { return new(MergeReply) }, false},
 	147:  {func() Message { return new(ReportReserve) }, false},
-	148:  {func() Message { return new(GetAllowance) }, false},
-	149:  {func() Message { return new(AllowanceReply) }, false},
+	148:  {func() Message { return new(GetSpaceReservation) }, false},
+	149:  {func() Message { return new(SpaceReservation) }, false},
 	150:  {func() Message { return new(ReportLatency) }, false},
 	151:  {func() Message { return new(PingTargets) }, false},
 	152:  {func() Message { return new(Ping) }, false},
@@ -187,30 +187,30 @@ var messages = map[Kind]description{
 	226:  {func() Message { return new(EndTargetSession) }, false},
 	227:  {func() Message { return new(AwaitTargets) }, false},
 	228:  {func() Message { return new(GreetGateway) }, false},
-	229:  {func() Message { return new(GatewayPass) }, false},
+	229:  {func() Message { return new(ForwardingToken) }, false},
 	230:  {func() Message { return new(Forward) }, false},
 	231:  {func() Message { return new(Forwarded) }, false},
 	232:  {func() Message { return new(Withdraw) }, false},
 	233:  {func() Message { return new(StillWaits) }, false},
 	234:  {func() Message { return new(ReadNoMore) }, false},
-	235:  {func() Message { return new(ReadBeside) }, false},
-	236:  {func() Message { return new(FilesBeside) }, false},
+	235:  {func() Message { return new(ReadDirect) }, false},
+	236:  {func() Message { return new(DirectFiles) }, false},
 	237:  {func() Message { return new(CloneInto) }, true},
 	238:  {func() Message { return new(LastLoss) }, false},
 	239:  {func() Message { return new(LastLossReply) }, false},
-	241:  {func() Message { return new(FindTenant) }, false},
-	242:  {func() Message { return new(TakeTenant) }, true},
-	243:  {func() Message { return new(Tenant) }, false},
-	244:  {func() Message { return new(LeaveTenant) }, true},
-	245:  {func() Message { return new(ClearTenant) }, true},
-	246:  {func() Message { return new(TenantAnswer) }, false},
-	247:  {func() Message { return new(WatchTenants) }, false},
+	241:  {func() Message { return new(FindNFSClient) }, false},
+	242:  {func() Message { return new(TakeNFSClient) }, true},
+	243:  {func() Message { return new(NFSClient) }, false},
+	244:  {func() Message { return new(LeaveNFSClient) }, true},
+	245:  {func() Message { return new(ClearNFSClient) }, true},
+	246:  {func() Message { return new(NFSClientAnswer) }, false},
+	247:  {func() Message { return new(WatchNFSClients) }, false},
 	248:  {func() Message { return new(Wanted) }, false},
-	249:  {func() Message { return new(ListTenants) }, false},
-	250:  {func() Message { return new(TenantList) }, false},
-	251:  {func() Message { return new(GetNotes) }, false},
-	252:  {func() Message { return new(Notes) }, false},
-	253:  {func() Message { return new(PutNotes) }, true},
+	249:  {func() Message { return new(ListNFSClients) }, false},
+	250:  {func() Message { return new(NFSClientList) }, false},
+	251:  {func() Message { return new(GetNFSEntries) }, false},
+	252:  {func() Message { return new(NFSEntries) }, false},
+	253:  {func() Message { return new(PutNFSEntries) }, true},
 	254:  {func() Message { return new(TestShare) }, false},
 	255:  {func() Message { return new(TestHeld) }, false},
 	300:  {func() Message { return new(Trust) }, false},
@@ -317,19 +317,18 @@ var messages = map[Kind]description{
 	584:  {func() Message { return new(GetForceState) }, false},
 	590:  {func() Message { return new(GetClock) }, false},
 	591:  {func() Message { return new(ClockReply) }, false},
-	640:  {func() Message { return new(LapseTenant) }, true},
-	641:  {func() Message { return new(ListLapses) }, false},
-	642:  {func() Message { return new(LapseList) }, false},
+	640:  {func() Message { return new(ExpireNFSClient) }, true},
+	641:  {func() Message { return new(ListNFSExpiries) }, false},
+	642:  {func() Message { return new(NFSExpiries) }, false},
 	680:  {func() Message { return new(Delegate) }, true},
 	681:  {func() Message { return new(RecallDelegations) }, false},
 	682:  {func() Message { return new(WatchDelegations) }, false},
 	683:  {func() Message { return new(DelegationRecalls) }, false},
-	684:  {func() Message { return new(AdoptTenant) }, true},
 	685:  {func() Message { return new(CountDelegations) }, false},
 	686:  {func() Message { return new(DelegationCounts) }, false},
 	687:  {func() Message { return new(WatchLock) }, false},
-	720:  {func() Message { return new(LabelTenant) }, true},
-	721:  {func() Message { return new(FindHome) }, false},
+	720:  {func() Message { return new(LabelNFSClient) }, true},
+	721:  {func() Message { return new(FindParent) }, false},
 	760:  {func() Message { return new(SyncCopies) }, false},
 	761:  {func() Message { return new(StepReply) }, false},
 	762:  {func() Message { return new(GetChunkTotals) }, false},
@@ -379,7 +378,6 @@ var messages = map[Kind]description{
 	981:  {func() Message { return new(InodeLocations) }, false},
 	982:  {func() Message { return new(ContinueScrub) }, false},
 	983:  {func() Message { return new(ScrubProgress) }, false},
-	1000: {func() Message { return new(GetBuild) }, false},
 	1001: {func() Message { return new(Build) }, false},
 	1002: {func() Message { return new(Activate) }, false},
 	1010: {func() Message { return new(GetImageWriter) }, false},
@@ -474,8 +472,8 @@ var messages = map[Kind]description{
 	1340: {func() Message { return new(SetOwnerQuota) }, true},
 	1341: {func() Message { return new(GetOwnerQuotas) }, false},
 	1342: {func() Message { return new(OwnerQuotas) }, false},
-	1343: {func() Message { return new(GetRoom) }, false},
-	1344: {func() Message { return new(Room) }, false},
+	1343: {func() Message { return new(GetFreeSpace) }, false},
+	1344: {func() Message { return new(FreeSpace) }, false},
 	1360: {func() Message { return new(AssignPool) }, true},
 	1361: {func() Message { return new(GetPool) }, false},
 	1362: {func() Message { return new(DirectoryPool) }, false},
@@ -553,7 +551,7 @@ var messages = map[Kind]description{
 	1952: {func() Message { return new(SetKeyDetails) }, false},
 	1953: {func() Message { return new(ReportKeyUse) }, false},
 	1954: {func() Message { return new(RememberRevoked) }, false},
-	1970: {func() Message { return new(Witness) }, false},
+	1970: {func() Message { return new(AnnounceProcess) }, false},
 	1971: {func() Message { return new(DeathNotice) }, false},
 }
 
@@ -1573,15 +1571,15 @@ func (m *ReportReserve) Fields(c *Codec) {
 	U64(c, &m.Bytes)
 }
 
-func (*GetAllowance) Kind() Kind { return 148 }
+func (*GetSpaceReservation) Kind() Kind { return 148 }
 
-func (m *GetAllowance) Fields(c *Codec) {
+func (m *GetSpaceReservation) Fields(c *Codec) {
 	U64(c, &m.Inode)
 }
 
-func (*AllowanceReply) Kind() Kind { return 149 }
+func (*SpaceReservation) Kind() Kind { return 149 }
 
-func (m *AllowanceReply) Fields(c *Codec) {
+func (m *SpaceReservation) Fields(c *Codec) {
 	U64(c, &m.Bytes)
 	U32(c, &m.Ms)
 }
@@ -1987,29 +1985,29 @@ func (*GreetGateway) Kind() Kind { return 228 }
 
 func (m *GreetGateway) Fields(c *Codec) {
 	Text(c, &m.From, ashlar.NameMax)
-	U64(c, &m.Life)
+	U64(c, &m.Incarnation)
 	U16(c, &m.Port)
 }
 
-func (*GatewayPass) Kind() Kind { return 229 }
+func (*ForwardingToken) Kind() Kind { return 229 }
 
-func (m *GatewayPass) Fields(c *Codec) {
-	U64(c, &m.Life)
-	I64(c, &m.Pass)
-	U64(c, &m.Moment)
+func (m *ForwardingToken) Fields(c *Codec) {
+	U64(c, &m.Incarnation)
+	I64(c, &m.Token)
+	U64(c, &m.Timestamp)
 }
 
 func (*Forward) Kind() Kind { return 230 }
 
 func (m *Forward) Fields(c *Codec) {
 	Text(c, &m.From, ashlar.NameMax)
-	U64(c, &m.Life)
+	U64(c, &m.Incarnation)
 	U64(c, &m.To)
-	I64(c, &m.Pass)
+	I64(c, &m.Token)
 	U64(c, &m.ID)
 	U64(c, &m.Since)
 	U64(c, &m.Lost)
-	U32(c, &m.Beside)
+	U32(c, &m.DelegatedReads)
 	U64(c, &m.Unit)
 	U8(c, &m.Action)
 	Text(c, &m.Target, iscsiNameMax)
@@ -2035,7 +2033,7 @@ func (m *Forwarded) Fields(c *Codec) {
 	U64(c, &m.Transfer)
 	Blob(c, &m.State, unitStateMax)
 	U64(c, &m.Size)
-	U64(c, &m.Moment)
+	U64(c, &m.Timestamp)
 	U64(c, &m.Object)
 }
 
@@ -2043,14 +2041,14 @@ func (*Withdraw) Kind() Kind { return 232 }
 
 func (m *Withdraw) Fields(c *Codec) {
 	Text(c, &m.From, ashlar.NameMax)
-	U64(c, &m.Life)
+	U64(c, &m.Incarnation)
 	U64(c, &m.ID)
 }
 
 func (*StillWaits) Kind() Kind { return 233 }
 
 func (m *StillWaits) Fields(c *Codec) {
-	U64(c, &m.Life)
+	U64(c, &m.Incarnation)
 	U64(c, &m.ID)
 }
 
@@ -2059,15 +2057,15 @@ func (*ReadNoMore) Kind() Kind { return 234 }
 func (m *ReadNoMore) Fields(c *Codec) {
 }
 
-func (*ReadBeside) Kind() Kind { return 235 }
+func (*ReadDirect) Kind() Kind { return 235 }
 
-func (m *ReadBeside) Fields(c *Codec) {
+func (m *ReadDirect) Fields(c *Codec) {
 	m.Address.Fields(c)
 }
 
-func (*FilesBeside) Kind() Kind { return 236 }
+func (*DirectFiles) Kind() Kind { return 236 }
 
-func (m *FilesBeside) Fields(c *Codec) {
+func (m *DirectFiles) Fields(c *Codec) {
 	U32(c, &m.Process)
 	U32(c, &m.Page)
 	Fixed(c, m.Token[:])
@@ -2103,94 +2101,94 @@ func (m *LastLossReply) Fields(c *Codec) {
 	U64(c, &m.Epoch)
 }
 
-func (*FindTenant) Kind() Kind { return 241 }
+func (*FindNFSClient) Kind() Kind { return 241 }
 
-func (m *FindTenant) Fields(c *Codec) {
+func (m *FindNFSClient) Fields(c *Codec) {
 	U64(c, &m.ID)
-	Text(c, &m.At, TenantNameMax)
-	Text(c, &m.Name, TenantNameMax)
+	Text(c, &m.At, NFSClientNameMax)
+	Text(c, &m.Name, NFSClientNameMax)
 	Bool(c, &m.Want)
 }
 
-func (*TakeTenant) Kind() Kind { return 242 }
+func (*TakeNFSClient) Kind() Kind { return 242 }
 
-func (m *TakeTenant) Fields(c *Codec) {
-	Text(c, &m.At, TenantNameMax)
-	Text(c, &m.Name, TenantNameMax)
-	Text(c, &m.Label, TenantNameMax)
+func (m *TakeNFSClient) Fields(c *Codec) {
+	Text(c, &m.At, NFSClientNameMax)
+	Text(c, &m.Name, NFSClientNameMax)
+	Text(c, &m.Label, NFSClientNameMax)
 	Bool(c, &m.Keep)
 }
 
-func (*Tenant) Kind() Kind { return 243 }
+func (*NFSClient) Kind() Kind { return 243 }
 
-func (m *Tenant) Fields(c *Codec) {
-	m.Turn.Fields(c)
-	Text(c, &m.At, TenantNameMax)
-	Text(c, &m.Name, TenantNameMax)
-	Text(c, &m.Label, TenantNameMax)
-	U64(c, &m.Host)
+func (m *NFSClient) Fields(c *Codec) {
+	m.ClientEpoch.Fields(c)
+	Text(c, &m.At, NFSClientNameMax)
+	Text(c, &m.Name, NFSClientNameMax)
+	Text(c, &m.Label, NFSClientNameMax)
+	U64(c, &m.Gateway)
 	Bool(c, &m.Keep)
 }
 
-func (*LeaveTenant) Kind() Kind { return 244 }
+func (*LeaveNFSClient) Kind() Kind { return 244 }
 
-func (m *LeaveTenant) Fields(c *Codec) {
-	m.Notes.Fields(c)
+func (m *LeaveNFSClient) Fields(c *Codec) {
+	m.NFSEntries.Fields(c)
 }
 
-func (*ClearTenant) Kind() Kind { return 245 }
+func (*ClearNFSClient) Kind() Kind { return 245 }
 
-func (m *ClearTenant) Fields(c *Codec) {
+func (m *ClearNFSClient) Fields(c *Codec) {
 	Bool(c, &m.Forget)
 }
 
-func (*TenantAnswer) Kind() Kind { return 246 }
+func (*NFSClientAnswer) Kind() Kind { return 246 }
 
-func (m *TenantAnswer) Fields(c *Codec) {
+func (m *NFSClientAnswer) Fields(c *Codec) {
 	Bool(c, &m.Yes)
 }
 
-func (*WatchTenants) Kind() Kind { return 247 }
+func (*WatchNFSClients) Kind() Kind { return 247 }
 
-func (m *WatchTenants) Fields(c *Codec) {
+func (m *WatchNFSClients) Fields(c *Codec) {
 	m.Known.Fields(c)
 }
 
 func (*Wanted) Kind() Kind { return 248 }
 
 func (m *Wanted) Fields(c *Codec) {
-	List(c, &m.Turns, TenantsMax, func(c *Codec, e *Turn) { e.Fields(c) })
+	List(c, &m.Clients, NFSClientsMax, func(c *Codec, e *ClientEpoch) { e.Fields(c) })
 }
 
-func (*ListTenants) Kind() Kind { return 249 }
+func (*ListNFSClients) Kind() Kind { return 249 }
 
-func (m *ListTenants) Fields(c *Codec) {
+func (m *ListNFSClients) Fields(c *Codec) {
 	U64(c, &m.From)
 	Bool(c, &m.Count)
 }
 
-func (*TenantList) Kind() Kind { return 250 }
+func (*NFSClientList) Kind() Kind { return 250 }
 
-func (m *TenantList) Fields(c *Codec) {
-	List(c, &m.List, TenantsMax, func(c *Codec, e *TenantStatus) { e.Fields(c) })
+func (m *NFSClientList) Fields(c *Codec) {
+	List(c, &m.List, NFSClientsMax, func(c *Codec, e *NFSClientStatus) { e.Fields(c) })
 }
 
-func (*GetNotes) Kind() Kind { return 251 }
+func (*GetNFSEntries) Kind() Kind { return 251 }
 
-func (m *GetNotes) Fields(c *Codec) {
+func (m *GetNFSEntries) Fields(c *Codec) {
 	U64(c, &m.From)
 }
 
-func (*Notes) Kind() Kind { return 252 }
+func (*NFSEntries) Kind() Kind { return 252 }
 
-func (m *Notes) Fields(c *Codec) {
-	List(c, &m.List, NotesMax, func(c *Codec, e *Note) { e.Fields(c) })
+func (m *NFSEntries) Fields(c *Codec) {
+	List(c, &m.List, NFSEntriesMax, func(c *Codec, e *NFSEntry) { e.Fields(c) })
 }
 
-func (*PutNotes) Kind() Kind { return 253 }
+func (*PutNFSEntries) Kind() Kind { return 253 }
 
-func (m *PutNotes) Fields(c *Codec) {
-	m.Notes.Fields(c)
+func (m *PutNFSEntries) Fields(c *Codec) {
+	m.NFSEntries.Fields(c)
 }
 
 func (*TestShare) Kind() Kind { return 254 }
@@ -2989,28 +2987,28 @@ func (m *ClockReply) Fields(c *Codec) {
 	I64(c, &m.Own)
 }
 
-func (*LapseTenant) Kind() Kind { return 640 }
+func (*ExpireNFSClient) Kind() Kind { return 640 }
 
-func (m *LapseTenant) Fields(c *Codec) {
-	Bool(c, &m.Lapsed)
+func (m *ExpireNFSClient) Fields(c *Codec) {
+	Bool(c, &m.Expired)
 }
 
-func (*ListLapses) Kind() Kind { return 641 }
+func (*ListNFSExpiries) Kind() Kind { return 641 }
 
-func (m *ListLapses) Fields(c *Codec) {
+func (m *ListNFSExpiries) Fields(c *Codec) {
 	U64(c, &m.From)
 }
 
-func (*LapseList) Kind() Kind { return 642 }
+func (*NFSExpiries) Kind() Kind { return 642 }
 
-func (m *LapseList) Fields(c *Codec) {
-	List(c, &m.List, TenantsMax, func(c *Codec, e *Lapse) { e.Fields(c) })
+func (m *NFSExpiries) Fields(c *Codec) {
+	List(c, &m.List, NFSClientsMax, func(c *Codec, e *NFSExpiry) { e.Fields(c) })
 }
 
 func (*Delegate) Kind() Kind { return 680 }
 
 func (m *Delegate) Fields(c *Codec) {
-	m.Note.Fields(c)
+	m.Entry.Fields(c)
 	U64(c, &m.Parent)
 	Text(c, &m.Name, ashlar.NameMax)
 }
@@ -3024,33 +3022,24 @@ func (m *RecallDelegations) Fields(c *Codec) {
 func (*WatchDelegations) Kind() Kind { return 682 }
 
 func (m *WatchDelegations) Fields(c *Codec) {
-	Text(c, &m.Gateways, ashlar.NameMax)
-	Bool(c, &m.Off)
 }
 
 func (*DelegationRecalls) Kind() Kind { return 683 }
 
 func (m *DelegationRecalls) Fields(c *Codec) {
 	List(c, &m.List, RecallsMax, func(c *Codec, e *Delegation) { e.Fields(c) })
-	Bool(c, &m.Off)
-}
-
-func (*AdoptTenant) Kind() Kind { return 684 }
-
-func (m *AdoptTenant) Fields(c *Codec) {
-	m.TakeTenant.Fields(c)
 }
 
 func (*CountDelegations) Kind() Kind { return 685 }
 
 func (m *CountDelegations) Fields(c *Codec) {
-	List(c, &m.Tenants, TenantsMax, func(c *Codec, e *ashlar.SessionID) { U64(c, e) })
+	List(c, &m.NFSClients, NFSClientsMax, func(c *Codec, e *ashlar.SessionID) { U64(c, e) })
 }
 
 func (*DelegationCounts) Kind() Kind { return 686 }
 
 func (m *DelegationCounts) Fields(c *Codec) {
-	List(c, &m.Counts, TenantsMax, func(c *Codec, e *uint32) { U32(c, e) })
+	List(c, &m.Counts, NFSClientsMax, func(c *Codec, e *uint32) { U32(c, e) })
 }
 
 func (*WatchLock) Kind() Kind { return 687 }
@@ -3059,16 +3048,16 @@ func (m *WatchLock) Fields(c *Codec) {
 	m.WaitLock.Fields(c)
 }
 
-func (*LabelTenant) Kind() Kind { return 720 }
+func (*LabelNFSClient) Kind() Kind { return 720 }
 
-func (m *LabelTenant) Fields(c *Codec) {
-	Text(c, &m.Label, TenantNameMax)
+func (m *LabelNFSClient) Fields(c *Codec) {
+	Text(c, &m.Label, NFSClientNameMax)
 	Bool(c, &m.Displaced)
 }
 
-func (*FindHome) Kind() Kind { return 721 }
+func (*FindParent) Kind() Kind { return 721 }
 
-func (m *FindHome) Fields(c *Codec) {
+func (m *FindParent) Fields(c *Codec) {
 	U64(c, &m.Inode)
 }
 
@@ -3423,11 +3412,6 @@ func (m *ScrubProgress) Fields(c *Codec) {
 	U64(c, &m.Damaged)
 	U64(c, &m.Repaired)
 	U64(c, &m.Skipped)
-}
-
-func (*GetBuild) Kind() Kind { return 1000 }
-
-func (m *GetBuild) Fields(c *Codec) {
 }
 
 func (*Build) Kind() Kind { return 1001 }
@@ -4127,15 +4111,15 @@ func (m *OwnerQuotas) Fields(c *Codec) {
 	m.Next.Fields(c)
 }
 
-func (*GetRoom) Kind() Kind { return 1343 }
+func (*GetFreeSpace) Kind() Kind { return 1343 }
 
-func (m *GetRoom) Fields(c *Codec) {
+func (m *GetFreeSpace) Fields(c *Codec) {
 	U64(c, &m.Inode)
 }
 
-func (*Room) Kind() Kind { return 1344 }
+func (*FreeSpace) Kind() Kind { return 1344 }
 
-func (m *Room) Fields(c *Codec) {
+func (m *FreeSpace) Fields(c *Codec) {
 	U64(c, &m.Tree)
 	U64(c, &m.User)
 	U64(c, &m.Group)
@@ -4692,12 +4676,12 @@ func (m *RememberRevoked) Fields(c *Codec) {
 	U64(c, &m.ID)
 }
 
-func (*Witness) Kind() Kind { return 1970 }
+func (*AnnounceProcess) Kind() Kind { return 1970 }
 
-func (m *Witness) Fields(c *Codec) {
+func (m *AnnounceProcess) Fields(c *Codec) {
 	Text(c, &m.Addr, textMax)
 	U64(c, &m.Member)
-	U64(c, &m.Life)
+	U64(c, &m.Starts)
 	Fixed(c, m.Digest[:])
 }
 
@@ -4733,7 +4717,7 @@ func (m *Leased) Fields(c *Codec) {
 	m.Lease.Fields(c)
 }
 
-func (m *Behind) Fields(c *Codec) {
+func (m *DeferredTimes) Fields(c *Codec) {
 	U32(c, &m.Valid)
 	I64(c, &m.Atime)
 	I64(c, &m.Mtime)
@@ -4946,24 +4930,24 @@ func (m *Quota) Fields(c *Codec) {
 	Bool(c, &m.Counting)
 }
 
-func (m *Turn) Fields(c *Codec) {
+func (m *ClientEpoch) Fields(c *Codec) {
 	U64(c, &m.ID)
 	U32(c, &m.Number)
 }
 
-func (m *TenantStatus) Fields(c *Codec) {
-	m.Tenant.Fields(c)
-	Text(c, &m.HostName, textMax)
+func (m *NFSClientStatus) Fields(c *Codec) {
+	m.NFSClient.Fields(c)
+	Text(c, &m.GatewayName, textMax)
 	U32(c, &m.Opens)
 	U32(c, &m.Locked)
 }
 
-func (m *Note) Fields(c *Codec) {
+func (m *NFSEntry) Fields(c *Codec) {
 	U64(c, &m.Key)
 	U64(c, &m.Inode)
 	U8(c, &m.Access)
 	U8(c, &m.Deny)
-	Blob(c, &m.Value, NoteMax)
+	Blob(c, &m.Value, NFSEntryMax)
 }
 
 func (m *Key) Fields(c *Codec) {
@@ -5086,13 +5070,13 @@ func (m *RefusedDisk) Fields(c *Codec) {
 	Text(c, &m.Next, refusalTextMax)
 }
 
-func (m *Lapse) Fields(c *Codec) {
-	m.Turn.Fields(c)
+func (m *NFSExpiry) Fields(c *Codec) {
+	m.ClientEpoch.Fields(c)
 	I64(c, &m.Since)
 }
 
 func (m *Delegation) Fields(c *Codec) {
-	U64(c, &m.Tenant)
+	U64(c, &m.NFSClient)
 	U64(c, &m.Key)
 }
 

@@ -31,7 +31,7 @@ func fill(v reflect.Value, n *uint64, depth int) {
 			seed := uint64(crc32.Update(uint32(*n), crc32.IEEETable, []byte(v.Type().Field(i).Name)))
 			fill(v.Field(i), &seed, depth)
 		}
-		if v.Type() == reflect.TypeFor[Holder]() { // these are not sent
+		if v.Type() == reflect.TypeFor[Principal]() { // these are not sent
 			v.FieldByName("Authority").SetZero()
 			v.FieldByName("Provisional").SetZero()
 		}

@@ -158,7 +158,7 @@ func (t *trial) checkRoles(ctx context.Context, c *cluster) error {
 			serves := slices.ContainsFunc(st.Disks, func(d wire.DiskStatus) bool {
 				return d.Node == n.name && d.Path == dir && (d.State == "ok" || t.MayDrain && d.Drained != "")
 			})
-			reported := slices.ContainsFunc(st.Problems, func(p wire.Risk) bool { return p.Node == n.name && strings.Contains(p.What, dir) })
+			reported := slices.ContainsFunc(st.Problems, func(p wire.Problem) bool { return p.Node == n.name && strings.Contains(p.What, dir) })
 			if !serves && (dir != t.LostDisk || !reported) {
 				return fmt.Errorf("disk %s does not serve; problems: %+v", dir, st.Problems)
 			}

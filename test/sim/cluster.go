@@ -27,24 +27,24 @@ import (
 // Config is the shape of a cluster. Everything is drawn from the seed by
 // Shape, and may be set by hand.
 type Config struct {
-	Seed         uint64
-	Masters      int
-	Chunkservers int
-	DisksEach    int
-	Clients      int
-	Gateways     int  // of an image that initiators use
-	Apart        bool // they are machines of their own
-	Initiators   int
-	Mounters     int // clients of NFS
-	Replicas     int
-	SyncOneIn    int   // how rarely a write is synced, unless all are
-	LogBytes     int64 // at which masters cut their logs
-	RepairAfter  time.Duration
-	NoWitness    bool             // no proof of death
-	Swarm        []string         // the features and kinds of fault, sorted
-	HardDisk     *harddisk.Config // of the chunkservers' disks; nil for disks that take time only to sync
-	DiskBytes    uint64           // the capacity of these disks; 0 for 1 TiB
-	Handles      int              // chunks that each of them keeps open; 0 for the default
+	Seed           uint64
+	Masters        int
+	Chunkservers   int
+	DisksEach      int
+	Clients        int
+	Gateways       int  // of an image that initiators use
+	Apart          bool // they are machines of their own
+	Initiators     int
+	Mounters       int // clients of NFS
+	Replicas       int
+	SyncOneIn      int   // how rarely a write is synced, unless all are
+	LogBytes       int64 // at which masters cut their logs
+	RepairAfter    time.Duration
+	NoProofOfDeath bool             // no proof of death
+	Swarm          []string         // the features and kinds of fault, sorted
+	HardDisk       *harddisk.Config // of the chunkservers' disks; nil for disks that take time only to sync
+	DiskBytes      uint64           // the capacity of these disks; 0 for 1 TiB
+	Handles        int              // chunks that each of them keeps open; 0 for the default
 	// Tables and ObjectLifetime are the limits that the product lets its callers set.
 	Tables         chunkserver.Limits
 	ObjectLifetime time.Duration

@@ -125,7 +125,7 @@ func (p *process) startGateway(local *rpc.Local, process ashlar.Incarnation) {
 	p.gateway = &gatewayRole{cancel: cancel, ended: make(chan error, 1)}
 	service.Handle(p.server, p.gateway.now.Load)
 	conf := plumbing.InNode(c.sessionWith(p.ring, "gateway "+m.name, m.name, m.clock), local, p.ring)
-	if !c.conf.NoWitness {
+	if !c.conf.NoProofOfDeath {
 		conf.Process = process
 	}
 	go func() { p.gateway.ended <- p.gateway.run(ctx, p, conf) }()

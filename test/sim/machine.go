@@ -109,7 +109,7 @@ func (p *process) start() error {
 			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, Ring: p.ring, Dir: m.disks[0].path + "/master", FS: p.fs,
 			Chunkserver: m.roles.chunkserver, Masters: c.masterPeers(), Server: p.server, RPC: p.client, Clock: m.clock, Logger: log,
 			Fatal:    func(error) { m.crash() },
-			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoProofOfDeath: c.conf.NoWitness, RepairAfter: c.conf.RepairAfter,
+			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoProofOfDeath: c.conf.NoProofOfDeath, RepairAfter: c.conf.RepairAfter,
 			CacheBytes:     c.conf.LogBytes, // a small one makes the leader prefetch
 			Trash:          c.conf.trash(),
 			BucketStepsMax: 3, // the workloads have few keys
@@ -121,7 +121,7 @@ func (p *process) start() error {
 	leader := masterconn.NewLeader(p.client, c.masterAddrs(), m.clock, log)
 	keepCredentials := p.newKeeper(leader)
 	w := masterconn.LivenessConfig{RPC: p.client, Leader: leader, Addr: m.addr, Clock: m.clock, Logger: log}
-	if !c.conf.NoWitness {
+	if !c.conf.NoProofOfDeath {
 		p.watchdog = newWatchdog(m, id.Incarnation)
 		w.Watchdog = p.watchdog
 	}
@@ -138,7 +138,7 @@ func (p *process) start() error {
 			Descriptors: chunkstore.NewDescriptorPool(len(m.disks[1:]) * cmp.Or(c.conf.Handles, chunkstore.HandlesDefault)),
 			Reserve:     c.conf.DiskBytes / reserveShare, Rotational: func(string) bool { return c.conf.HardDisk != nil },
 		}
-		if !c.conf.NoWitness {
+		if !c.conf.NoProofOfDeath {
 			conf.Process = id.Incarnation
 		}
 		for i, d := range m.disks[1:] {

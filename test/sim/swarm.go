@@ -102,7 +102,7 @@ func Shape(seed uint64, force Force) (Config, error) {
 	conf := Config{
 		Seed: seed, Swarm: swarm, Masters: 3 + 2*(rng.IntN(5)/4), Chunkservers: 3 + rng.IntN(4), DisksEach: 1 + rng.IntN(4)/3,
 		Clients: 2 + rng.IntN(2), Replicas: 2 + rng.IntN(4)/3, LogBytes: []int64{48 << 10, 256 << 10, 64 << 20}[rng.IntN(3)],
-		RepairAfter: []time.Duration{5 * time.Second, time.Hour}[rng.IntN(2)], NoWitness: rng.IntN(5) == 0,
+		RepairAfter: []time.Duration{5 * time.Second, time.Hour}[rng.IntN(2)], NoProofOfDeath: rng.IntN(5) == 0,
 		SyncOneIn: []int{3, 12, 60}[rng.IntN(3)],
 	}
 	if conf.has(withGateways) || conf.has(withNFS) || conf.has(withS3) {

@@ -104,8 +104,8 @@ func (r *run) addDiskForShards(m *Machine) error {
 	}
 	time.Sleep(operatorDelay)
 	st, err := r.status()
-	if err != nil || !slices.ContainsFunc(st.Problems, func(p report.Risk) bool {
-		return p.Kind == wire.RiskShardsMisplaced && strings.Contains(p.Next, "disk add")
+	if err != nil || !slices.ContainsFunc(st.Problems, func(p report.Problem) bool {
+		return p.Kind == wire.ProblemShardsMisplaced && strings.Contains(p.Next, "disk add")
 	}) {
 		return err
 	}

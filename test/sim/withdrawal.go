@@ -114,7 +114,7 @@ func (r *run) startWithdrawal() {
 }
 
 func (r *run) revoke(ctx context.Context, conn *admin.Conn) error {
-	for _, name := range []string{revokedKey, wire.Holder{Kind: wire.HolderNode, Name: revokedNode}.String()} {
+	for _, name := range []string{revokedKey, wire.Principal{Kind: wire.PrincipalNode, Name: revokedNode}.String()} {
 		_, err := conn.RevokeKey(ctx, name, false)
 		if r.c.trace.add("revoke %s: %v", name, err); err != nil {
 			return fmt.Errorf("revoke %s: %w", name, err)

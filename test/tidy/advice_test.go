@@ -10,10 +10,10 @@ import (
 )
 
 var (
-	kindRE = regexp.MustCompile(`(Risk\w+) += "(\w+)"`)
+	kindRE = regexp.MustCompile(`(Problem\w+) += "(\w+)"`)
 	// These match a step that waits for a problem, or for a healthy cluster.
 	scriptStepRE = regexp.MustCompile(`(?m)^problem (\w+)|^healthy\b(.*)`)
-	goStepRE     = regexp.MustCompile(`\.Problem\(wire\.(Risk\w+)|\.Healthy\((.*)\)`)
+	goStepRE     = regexp.MustCompile(`\.Problem\(wire\.(Problem\w+)|\.Healthy\((.*)\)`)
 )
 
 // resolved returns the kinds of problem that a test waits for and later requires to be gone.
@@ -51,9 +51,9 @@ func TestTheAdviceForEveryKindOfProblemIsFollowedByATest(t *testing.T) {
 			}
 		}
 	}
-	kinds := kindRE.FindAllStringSubmatch(readFile(t, "internal/wire/risk.go"), -1)
+	kinds := kindRE.FindAllStringSubmatch(readFile(t, "internal/wire/master_problem.go"), -1)
 	if len(kinds) == 0 {
-		t.Fatal("internal/wire/risk.go has no kinds of problem")
+		t.Fatal("internal/wire/master_problem.go has no kinds of problem")
 	}
 	for _, kind := range kinds {
 		if !slices.Contains(followed, kind[1]) && !slices.Contains(followed, kind[2]) {
@@ -67,8 +67,8 @@ func TestAProblemCountsAsResolvedOnlyIfItMustBeGoneLater(t *testing.T) {
 	if got := resolved(scriptStepRE, script); !slices.Equal(got, []string{"a"}) {
 		t.Errorf("the script resolves %q", got)
 	}
-	const code = "a.Problem(wire.RiskA, x)\na.Problem(wire.RiskB, x)\na.Healthy(wire.RiskB)\na.Problem(wire.RiskC, x)"
-	if got := resolved(goStepRE, code); !slices.Equal(got, []string{"RiskA"}) {
+	const code = "a.Problem(wire.ProblemA, x)\na.Problem(wire.ProblemB, x)\na.Healthy(wire.ProblemB)\na.Problem(wire.ProblemC, x)"
+	if got := resolved(goStepRE, code); !slices.Equal(got, []string{"ProblemA"}) {
 		t.Errorf("the function resolves %q", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // Beside describes a chunk's file for a direct read by another process (internal/sys/localread). In a
 // stack, only one layer may have the chunk. A write to k's layer can outdate the file of a lower layer.
-func (d *Disk) Beside(k Key, to *wire.FilesBeside) bool {
+func (d *Disk) Beside(k Key, to *wire.DirectFiles) bool {
 	if _, stacked := d.under(k); stacked {
 		var found []Key
 		for more := true; more && len(found) < 2; k, more = d.under(k) {
@@ -75,7 +75,7 @@ type seenPage struct {
 var errOtherFile = errors.New("the file that was opened for a direct read contains a different chunk than the one requested")
 
 // OpenBeside opens the file that a chunkserver told of, by the name that its descriptor has here.
-func OpenBeside(name string, m *wire.FilesBeside) (*Reader, error) {
+func OpenBeside(name string, m *wire.DirectFiles) (*Reader, error) {
 	if !validChunkSize(m.ChunkSize) {
 		return nil, ashlar.E("open", ashlar.Invalid, name, errors.New("the chunkserver reported an invalid chunk size for a direct read (a bug in Ashlar)"))
 	}

@@ -14,7 +14,7 @@ import (
 // besides opens a chunk's file as another process does.
 func besides(t *testing.T, d *Disk, k Key) *Reader {
 	t.Helper()
-	m := new(wire.FilesBeside)
+	m := new(wire.DirectFiles)
 	if !d.Beside(k, m) {
 		t.Fatal("the chunk has no file to be read beside")
 	}
@@ -87,7 +87,7 @@ func TestOnlyTheFileThatWasMeantIsReadBesideTheDisk(t *testing.T) {
 	k, other := Key{1, 5, 0}, Key{1, 6, 0}
 	put(t, d, k, "one")
 	put(t, d, other, "two")
-	var m, o wire.FilesBeside
+	var m, o wire.DirectFiles
 	if !d.Beside(k, &m) || !d.Beside(other, &o) {
 		t.Fatal("the chunks have no files to be read beside")
 	}

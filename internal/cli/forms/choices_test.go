@@ -63,7 +63,7 @@ func withNodeDown(t *testing.T, seconds float64) *madeUp {
 	}
 	st.Pools[0].Repair.After, st.Disks[1].Groups = 600, 1
 	st.Nodes[1].Alive, st.Nodes[1].State, st.Nodes[1].Silent = false, "down", seconds
-	st.Problems = []report.Risk{{Severity: "at risk", Kind: wire.RiskGroupsOneCopy}, {Severity: "warning", Kind: wire.RiskNodeDown, Node: "n1a", Next: "start it"}}
+	st.Problems = []report.Problem{{Severity: "at risk", Kind: wire.ProblemGroupsOneCopy}, {Severity: "warning", Kind: wire.ProblemNodeDown, Node: "n1a", Next: "start it"}}
 	m.status, _ = json.Marshal(st)
 	return m
 }
@@ -81,7 +81,7 @@ func TestConsoleOffersToRemoveANodeOnlyAfterALongOutage(t *testing.T) {
 
 func TestConsoleListsACauseBeforeItsConsequence(t *testing.T) {
 	page := []byte(withNodeDown(t, 8).open(t)("/"))
-	if cause := bytes.Index(page, []byte(wire.RiskNodeDown)); cause < 0 || cause > bytes.Index(page, []byte(wire.RiskGroupsOneCopy)) {
+	if cause := bytes.Index(page, []byte(wire.ProblemNodeDown)); cause < 0 || cause > bytes.Index(page, []byte(wire.ProblemGroupsOneCopy)) {
 		t.Errorf("the order is wrong:\n%s", page)
 	}
 }

@@ -119,8 +119,8 @@ func TestOnlyAnAdminSeesTheFilesThatProblemsName(t *testing.T) {
 		t.Fatal(err)
 	}
 	st.Problems = nil
-	for _, kind := range []string{wire.RiskBlocksLost, wire.RiskBlocksAmbiguous, wire.RiskBackupJobFailed, wire.RiskSchedule, wire.RiskS3Lifecycle} {
-		st.Problems = append(st.Problems, report.Risk{Severity: "degraded", Kind: kind, What: "it fails: main:/salaries"})
+	for _, kind := range []string{wire.ProblemBlocksLost, wire.ProblemBlocksAmbiguous, wire.ProblemBackupJobFailed, wire.ProblemSchedule, wire.ProblemS3Lifecycle} {
+		st.Problems = append(st.Problems, report.Problem{Severity: "degraded", Kind: kind, What: "it fails: main:/salaries"})
 	}
 	m.status, _ = json.Marshal(st)
 	for _, role := range []access.Role{access.Viewer, access.Operator, access.Admin} {

@@ -196,7 +196,7 @@ type madeUp struct {
 
 func makeUp(nodes, disks int, word string) *madeUp {
 	st := &report.Status{
-		Health: "at risk", Total: 1 << 50, Free: 1 << 49, Problems: []report.Risk{{Severity: "at risk", Kind: wire.RiskNodeDown, Subject: word, What: word, Next: word}},
+		Health: "at risk", Total: 1 << 50, Free: 1 << 49, Problems: []report.Problem{{Severity: "at risk", Kind: wire.ProblemNodeDown, Subject: word, What: word, Next: word}},
 		Masters: []report.MasterStatus{{Name: "n0" + word, Addr: word + ":1", Alive: true, Leader: true}},
 		Pools:   []report.PoolStatus{{Name: word, Repair: report.Repair{Groups: 1, Left: 1 << 30, Time: 60}}},
 		Volumes: []report.VolumeStatus{{Name: word, Pool: word}}, Sessions: []report.SessionState{{Name: word}},

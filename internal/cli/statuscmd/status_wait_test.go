@@ -11,9 +11,9 @@ import (
 func TestStatusWaitSaysWhatItWaitedFor(t *testing.T) {
 	lacking := &report.Status{
 		Groups:   []report.GroupStatus{{State: "degraded", Members: []report.MemberStatus{{State: "syncing", Left: 3 << 20}}}, {State: "ok"}},
-		Problems: []report.Risk{{What: "1 of 2 placement groups lack a copy"}},
+		Problems: []report.Problem{{What: "1 of 2 placement groups lack a copy"}},
 	}
-	damaged := &report.Status{Groups: []report.GroupStatus{{State: "ok"}}, Problems: []report.Risk{{What: "disk 1 has 2 damaged blocks"}}}
+	damaged := &report.Status{Groups: []report.GroupStatus{{State: "ok"}}, Problems: []report.Problem{{What: "disk 1 has 2 damaged blocks"}}}
 	for _, c := range []struct {
 		st   *report.Status
 		want string

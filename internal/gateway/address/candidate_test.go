@@ -201,12 +201,12 @@ func TestAGatewaySaysWhyItsAddressExpired(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, c, m := begin(t)
-				expiries := func() map[netip.Addr]state.AddressLapse {
+				expiries := func() map[netip.Addr]state.AddressExpiry {
 					nodes, err := state.AddressNodes(t.Context(), c)
 					if err != nil {
 						t.Fatal(err)
 					}
-					return nodes["n1"].Lapsed
+					return nodes["n1"].Expired
 				}
 				if clock.Sleep(t.Context(), clock.Real, time.Minute); len(expiries()) > 0 {
 					t.Fatalf("a gateway that is never late reports %v", expiries())

@@ -55,7 +55,7 @@ func (r *renewer) reportExpiry() {
 	r.look(time.Now())
 	r.mu.Lock()
 	claim, held := r.has[r.a.Net.Addr()]
-	expiry := state.AddressLapse{Epoch: claim.Epoch, Stalled: r.stalled.Milliseconds()}
+	expiry := state.AddressExpiry{Epoch: claim.Epoch, Stalled: r.stalled.Milliseconds()}
 	if held {
 		if len(r.expired) == expiriesMax {
 			delete(r.expired, slices.MinFunc(slices.Collect(maps.Keys(r.expired)), netip.Addr.Compare))
@@ -65,7 +65,7 @@ func (r *renewer) reportExpiry() {
 	}
 	r.mu.Unlock()
 	if r.stalled = 0; held {
-		r.conf.Logger.Warn("a floating address expired, and its clients must reconnect", "address", r.a.Net, "cause", wire.AddressLapseCause(expiry.Stalled))
+		r.conf.Logger.Warn("a floating address expired, and its clients must reconnect", "address", r.a.Net, "cause", wire.AddressExpiryCause(expiry.Stalled))
 	}
 }
 

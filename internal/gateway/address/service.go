@@ -98,7 +98,7 @@ type Service struct {
 	all         *Table
 	has         map[netip.Addr]state.AddressClaim
 	refused     map[netip.Addr]refusal
-	expired     map[netip.Addr]state.AddressLapse
+	expired     map[netip.Addr]state.AddressExpiry
 	released    map[netip.Addr]time.Time // when its last owner was heard to have removed it
 	connections map[netip.Addr]int       // how many those have that are here
 	leaving     bool
@@ -116,7 +116,7 @@ func Start(conf Config) *Service {
 	s := &Service{
 		conf: conf, machine: conf.Machine, ended: make(chan struct{}),
 		has: map[netip.Addr]state.AddressClaim{}, refused: map[netip.Addr]refusal{}, changed: make(chan struct{}),
-		expired: map[netip.Addr]state.AddressLapse{}, connections: map[netip.Addr]int{}, services: checks{own: conf.Services},
+		expired: map[netip.Addr]state.AddressExpiry{}, connections: map[netip.Addr]int{}, services: checks{own: conf.Services},
 		released: map[netip.Addr]time.Time{}, servers: servers{all: map[*server]bool{}, here: map[netip.Addr]context.Context{}},
 	}
 	if conf.Dir != "" {
@@ -279,8 +279,8 @@ func (s *Service) view() *View {
 		return nil
 	}
 	me := state.AddressNode{Session: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
-	maps.DeleteFunc(s.expired, func(addr netip.Addr, _ state.AddressLapse) bool { return s.all.Find(addr) == nil })
-	me.Ailing, me.Spare, me.Lapsed = s.services.failed(), s.spare(), maps.Clone(s.expired)
+	maps.DeleteFunc(s.expired, func(addr netip.Addr, _ state.AddressExpiry) bool { return s.all.Find(addr) == nil })
+	me.Ailing, me.Spare, me.Expired = s.services.failed(), s.spare(), maps.Clone(s.expired)
 	if s.conf.SMB != nil {
 		var serves bool
 		if me.SMB, serves = s.conf.SMB(); me.SMB && !serves {

@@ -207,8 +207,8 @@ func TestAClientIsListedUnderTheAddressThatHasItsNameNow(t *testing.T) {
 	}
 	defer conn.Close()
 	(&peer{t: t, c: conn, minor: 2}).begin("localhost", "a clone")
-	var clients wire.TenantList
-	if err := s.here.Do(t.Context(), superuser, &wire.ListTenants{}, &clients); err != nil || len(clients.List) != 1 || clients.List[0].Label != "nfs4 127.0.0.12" {
+	var clients wire.NFSClientList
+	if err := s.here.Do(t.Context(), superuser, &wire.ListNFSClients{}, &clients); err != nil || len(clients.List) != 1 || clients.List[0].Label != "nfs4 127.0.0.12" {
 		t.Errorf("the clients are %+v: %v", clients.List, err)
 	}
 }

@@ -74,8 +74,8 @@ func (d *delegation) fields(c *wire.Codec) {
 }
 
 // note returns the note of a delegation that the masters enforce, or of one that is revoked.
-func (d *delegation) note(enforced bool) wire.Note {
-	n := wire.Note{Key: d.number, Value: encodeNote(noteDelegation, d.fields)}
+func (d *delegation) note(enforced bool) wire.NFSEntry {
+	n := wire.NFSEntry{Key: d.number, Value: encodeNote(noteDelegation, d.fields)}
 	if enforced {
 		n.Access = wire.ShareDelegation
 	}
@@ -86,7 +86,7 @@ func (d *delegation) note(enforced bool) wire.Note {
 //
 // The masters may have stored a delegation although the gateway saw an error, so a file can have several.
 // The client can hold only the newest delegation. The older delegations end when they are recalled.
-func (x *caller) loadDelegation(n wire.Note) {
+func (x *caller) loadDelegation(n wire.NFSEntry) {
 	d := &delegation{number: n.Key}
 	if !decodeNote(n.Value, noteDelegation, d.fields) {
 		return
@@ -268,7 +268,7 @@ func (x *caller) removeDelegation(d *delegation) {
 func (x *caller) endDelegation(ctx context.Context, d *delegation) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := x.record.Put(ctx, wire.Note{Key: d.number}); err != nil {
+	if err := x.record.Put(ctx, wire.NFSEntry{Key: d.number}); err != nil {
 		return err
 	}
 	x.removeDelegation(d)

@@ -9,10 +9,10 @@ import (
 )
 
 // expiredLeases returns the masters' records of expired leases.
-func (s *setting) expiredLeases() []wire.Lapse {
+func (s *setting) expiredLeases() []wire.NFSExpiry {
 	s.t.Helper()
-	var r wire.LapseList
-	if err := s.here.Do(s.t.Context(), superuser, &wire.ListLapses{}, &r); err != nil {
+	var r wire.NFSExpiries
+	if err := s.here.Do(s.t.Context(), superuser, &wire.ListNFSExpiries{}, &r); err != nil {
 		s.t.Fatal(err)
 	}
 	return r.List

@@ -74,7 +74,7 @@ func (x *caller) unlockAll(ctx context.Context, l *locking) error {
 	if err != nil || x.dropUnlessLast(l, held) {
 		return err
 	}
-	if _, err := x.record.SetLock(ctx, span{0, wire.LockEnd}.lock(l.open.key.ino, l.owner, wire.Unlocked), wire.Note{}); err != nil {
+	if _, err := x.record.SetLock(ctx, span{0, wire.LockEnd}.lock(l.open.key.ino, l.owner, wire.Unlocked), wire.NFSEntry{}); err != nil {
 		return err
 	}
 	x.dropUnlessLast(l, false)
@@ -169,7 +169,7 @@ func (c *compound) setLock(l *locking, want wire.Lock, wait bool) status {
 	if want.Type == wire.Exclusive && access&wire.ShareWrite == 0 {
 		return errOpenMode
 	}
-	var note wire.Note
+	var note wire.NFSEntry
 	if first {
 		if err := x.record.Log(c.ctx, l.open.number); err != nil {
 			return c.statusOf(err)

@@ -76,7 +76,7 @@ func (s *setting) expire() {
 	s.eventually("silent clients are removed or marked as expired", func() bool {
 		expiredLeases := s.expiredLeases()
 		return !slices.ContainsFunc(s.server.records.Records(), func(t *clientstate.Record) bool {
-			return !slices.ContainsFunc(expiredLeases, func(l wire.Lapse) bool { return l.ID == t.ID() })
+			return !slices.ContainsFunc(expiredLeases, func(l wire.NFSExpiry) bool { return l.ID == t.ID() })
 		})
 	})
 }
@@ -397,7 +397,7 @@ func TestAClientThatWasStartedAnewHasNothingAtTheNextGateway(t *testing.T) {
 		p := s.client("one", 0)
 		f := p.at("f")
 		id := p.on(f, shareOp("o", 3, 2), ok).stateID()
-		for n := range uint64(2 * wire.NotesMax) {
+		for n := range uint64(2 * wire.NFSEntriesMax) {
 			p.on(f, lockOp(id, string(rune(n)), writeLock, n, 1), ok)
 		}
 		q := move().dial(0)

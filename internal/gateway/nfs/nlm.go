@@ -262,7 +262,7 @@ func (c *nlmCall) set(l *locker, want wire.Lock) status {
 	if err := p.withdraw(c.ctx, want); err != nil {
 		return c.statusOf(err)
 	}
-	switch granted, err := l.record.SetLock(c.ctx, want, wire.Note{}); {
+	switch granted, err := l.record.SetLock(c.ctx, want, wire.NFSEntry{}); {
 	case err != nil || granted:
 		return c.statusOf(err)
 	case !c.block:

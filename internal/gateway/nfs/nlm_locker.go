@@ -55,8 +55,8 @@ func (c *request) asLocker(machine string, do func(*locker) status) status {
 }
 
 // loadLocker returns the Load of a clientstate.Who. It resumes the lock requests that waited at the previous gateway.
-func (s *Server) loadLocker(at netip.Addr) func(*clientstate.Record, []wire.Note) clientstate.ProtocolState {
-	return func(rec *clientstate.Record, notes []wire.Note) clientstate.ProtocolState {
+func (s *Server) loadLocker(at netip.Addr) func(*clientstate.Record, []wire.NFSEntry) clientstate.ProtocolState {
+	return func(rec *clientstate.Record, notes []wire.NFSEntry) clientstate.ProtocolState {
 		l := &locker{s: s, record: rec, processes: map[processKey]*process{}}
 		for _, n := range notes {
 			if n.Key != nsmStateKey {
@@ -119,7 +119,7 @@ func (l *locker) begin(ctx context.Context, nsmState uint32, anew bool) error {
 			return err
 		}
 	}
-	err := l.record.Put(ctx, wire.Note{Key: nsmStateKey, Value: binary.BigEndian.AppendUint32(nil, nsmState)})
+	err := l.record.Put(ctx, wire.NFSEntry{Key: nsmStateKey, Value: binary.BigEndian.AppendUint32(nil, nsmState)})
 	if err == nil {
 		l.nsmState = nsmState
 	}

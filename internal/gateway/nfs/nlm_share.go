@@ -14,7 +14,7 @@ import (
 type shares struct {
 	changing sync.Mutex // is held while the masters are asked
 	mu       sync.Mutex // is held, too, to change notes
-	notes    map[uint64]wire.Note
+	notes    map[uint64]wire.NFSEntry
 }
 
 // reserved tells whether the client has reserved an access to a file. Then nobody else denies it, and calls do not
@@ -35,7 +35,7 @@ func sharer(machine string) string { return "share " + shortName(machine) }
 
 // share implements SHARE and UNSHARE.
 func (c *nlmCall) share(v *visitor, ino ashlar.Inode) status {
-	n := wire.Note{Key: clientstate.Owner(fmt.Appendf(nil, "%d %q %q", ino, c.machine, c.owner)), Inode: ino}
+	n := wire.NFSEntry{Key: clientstate.Owner(fmt.Appendf(nil, "%d %q %q", ino, c.machine, c.owner)), Inode: ino}
 	v.shares.changing.Lock()
 	defer v.shares.changing.Unlock()
 	if c.procedure == procShare {
@@ -53,14 +53,14 @@ func (c *request) unshareAll(v *visitor, machine string) (st status) {
 	defer v.shares.changing.Unlock()
 	for _, n := range v.shares.notes {
 		if st == ok && string(n.Value) == sharer(machine) {
-			st = c.putShare(&v.shares, wire.Note{Key: n.Key})
+			st = c.putShare(&v.shares, wire.NFSEntry{Key: n.Key})
 		}
 	}
 	return st
 }
 
 // putShare makes or changes a reservation, or without a value gives it up. changing must be held.
-func (c *request) putShare(s *shares, n wire.Note) status {
+func (c *request) putShare(s *shares, n wire.NFSEntry) status {
 	if n.Value == nil {
 		was, found := s.notes[n.Key]
 		if !found {

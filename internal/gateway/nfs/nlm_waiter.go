@@ -104,7 +104,7 @@ func (p *process) end(ctx context.Context, w *waiter) error {
 		return w.err
 	}
 	if w.key != 0 {
-		if err := p.locker.record.Put(ctx, wire.Note{Key: w.key}); err != nil {
+		if err := p.locker.record.Put(ctx, wire.NFSEntry{Key: w.key}); err != nil {
 			return err
 		}
 	}
@@ -121,7 +121,7 @@ func (p *process) giveUp(ctx context.Context, w *waiter) error {
 	}
 	back := w.want
 	back.Type = wire.Unlocked
-	_, err := p.locker.record.SetLock(ctx, back, wire.Note{})
+	_, err := p.locker.record.SetLock(ctx, back, wire.NFSEntry{})
 	return err
 }
 
@@ -198,11 +198,11 @@ func (w *waiter) note(ctx context.Context) error {
 	v.Text(w.route.network)
 	w.said.write(&v)
 	w.key = w.locker.record.Number()
-	return w.locker.record.Put(ctx, wire.Note{Key: w.key, Value: v.Bytes()})
+	return w.locker.record.Put(ctx, wire.NFSEntry{Key: w.key, Value: v.Bytes()})
 }
 
 // resume waits for what a note says.
-func (l *locker) resume(at netip.Addr, n wire.Note) {
+func (l *locker) resume(at netip.Addr, n wire.NFSEntry) {
 	r := xdr.NewReader(n.Value)
 	to, err := netip.ParseAddr(string(r.Opaque(netobjMax)))
 	network := string(r.Opaque(netobjMax))

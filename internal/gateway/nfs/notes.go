@@ -43,7 +43,9 @@ func (x *identity) fields(c *wire.Codec) {
 	}
 }
 
-func (x *identity) note() wire.Note { return wire.Note{Value: encodeNote(noteClient, x.fields)} }
+func (x *identity) note() wire.NFSEntry {
+	return wire.NFSEntry{Value: encodeNote(noteClient, x.fields)}
+}
 
 func (o *open) fields(c *wire.Codec, how *sharing) {
 	wire.U32(c, &how.seq)
@@ -63,9 +65,9 @@ func codeOrigin(c *wire.Codec, below *place, from *netip.AddrPort) {
 }
 
 // note is that of the file if it is open so.
-func (o *open) note(how sharing) wire.Note {
+func (o *open) note(how sharing) wire.NFSEntry {
 	value := encodeNote(noteOpen, func(c *wire.Codec) { o.fields(c, &how) })
-	return wire.Note{Key: o.number, Inode: o.key.ino, Access: how.access, Deny: how.deny, Value: value}
+	return wire.NFSEntry{Key: o.number, Inode: o.key.ino, Access: how.access, Deny: how.deny, Value: value}
 }
 
 // lockNote is whose locks a state stands for. Which those are the masters know.
@@ -82,12 +84,12 @@ func (n *lockNote) fields(c *wire.Codec) {
 	}
 }
 
-func (l *locking) note() wire.Note {
-	return wire.Note{Key: l.number, Value: encodeNote(noteLocks, (&lockNote{l.open.number, l.owner, l.name}).fields)}
+func (l *locking) note() wire.NFSEntry {
+	return wire.NFSEntry{Key: l.number, Value: encodeNote(noteLocks, (&lockNote{l.open.number, l.owner, l.name}).fields)}
 }
 
 // loadClient4 rebuilds a client from the notes that the previous owner of its record has stored.
-func loadClient4(rec *clientstate.Record, notes []wire.Note) clientstate.ProtocolState {
+func loadClient4(rec *clientstate.Record, notes []wire.NFSEntry) clientstate.ProtocolState {
 	l := &client4{record: rec}
 	var who identity
 	if len(notes) == 0 || !decodeNote(notes[0].Value, noteClient, who.fields) {

@@ -70,7 +70,7 @@ func (s *Server) recallByKey(rec *clientstate.Record, key uint64) {
 	case *delegation:
 		s.recall(x, d)
 	case nil: // the masters have stored a delegation whose refusal overtook it
-		rec.Go(func(ctx context.Context) error { return rec.Put(ctx, wire.Note{Key: key}) })
+		rec.Go(func(ctx context.Context) error { return rec.Put(ctx, wire.NFSEntry{Key: key}) })
 	}
 }
 

@@ -280,9 +280,9 @@ func TestAKeysRulesHoldOnTopOfTheExports(t *testing.T) {
 
 func TestAPredecessorsKeyHasItsRecordedRightsUntilItIsRevoked(t *testing.T) {
 	keys, old := trusttest.New(t, nil), trusttest.New(t, nil).Key("web", wire.Rights{})
-	node, recorded := keys.Node("n1", "nas"), old.Credential().Holder
+	node, recorded := keys.Node("n1", "nas"), old.Credential().Principal
 	recorded.Squash, recorded.Authority = true, nil // a record names no CA
-	s := newSetting(t).guarded("", "mtls", TLS{Ring: node, IdentifyPredecessorKey: func([]byte) (wire.Holder, error) { return recorded, nil }})
+	s := newSetting(t).guarded("", "mtls", TLS{Ring: node, IdentifyPredecessorKey: func([]byte) (wire.Principal, error) { return recorded, nil }})
 	p := s.dialTLS(node, old)
 	p.begin("one", "boot")
 	p.isTakenFor("65534")

@@ -267,5 +267,5 @@ func (x *caller) close(ctx context.Context, o *open) (err error) {
 			return err
 		}
 	}
-	return x.record.Close(ctx, wire.Note{Key: o.number, Inode: o.key.ino, Deny: o.deny})
+	return x.record.Close(ctx, wire.NFSEntry{Key: o.number, Inode: o.key.ino, Deny: o.deny})
 }

@@ -28,10 +28,10 @@ func (s *setting) wantUnlocked(name string) {
 }
 
 // records returns the masters' client records.
-func (s *setting) records() []wire.TenantStatus {
+func (s *setting) records() []wire.NFSClientStatus {
 	s.t.Helper()
-	var r wire.TenantList
-	if err := s.here.Do(s.t.Context(), superuser, &wire.ListTenants{Count: true}, &r); err != nil {
+	var r wire.NFSClientList
+	if err := s.here.Do(s.t.Context(), superuser, &wire.ListNFSClients{Count: true}, &r); err != nil {
 		s.t.Fatal(err)
 	}
 	return r.List

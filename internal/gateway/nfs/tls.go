@@ -16,7 +16,7 @@ type TLS struct {
 	// CertificateFile and KeyFile, unless "", are shown in place of the node's. They are read for each connection.
 	CertificateFile, KeyFile string
 	// IdentifyPredecessorKey, unless nil, identifies a certificate that the cluster's CA has not signed.
-	IdentifyPredecessorKey func(certificate []byte) (wire.Holder, error)
+	IdentifyPredecessorKey func(certificate []byte) (wire.Principal, error)
 	// KeyUsed, unless nil, is called for each request whose key is accepted.
 	KeyUsed func(wire.KeyID)
 }
@@ -38,7 +38,7 @@ func (s *Server) Certificate() *tls.Certificate {
 
 // Identify implements oncrpc.Securer. Whether the key is good is asked at each call.
 func (s *Server) Identify(chain [][]byte) (any, error) {
-	h, err := s.tls.Ring.Holder(chain)
+	h, err := s.tls.Ring.Principal(chain)
 	if err != nil && len(chain) > 0 && s.tls.IdentifyPredecessorKey != nil {
 		h, err = s.tls.IdentifyPredecessorKey(chain[0])
 	}
@@ -46,8 +46,8 @@ func (s *Server) Identify(chain [][]byte) (any, error) {
 }
 
 // key returns the one that the client has shown, nil if none.
-func (c *request) key() *wire.Holder {
-	h, _ := c.call.Conn.Peer.(*wire.Holder)
+func (c *request) key() *wire.Principal {
+	h, _ := c.call.Conn.Peer.(*wire.Principal)
 	return h
 }
 

@@ -22,8 +22,8 @@ type visitor struct {
 	shares shares
 }
 
-func loadVisitor(_ *clientstate.Record, notes []wire.Note) clientstate.ProtocolState {
-	v := &visitor{slots: make(chan uint16, slots3), shares: shares{notes: map[uint64]wire.Note{}}}
+func loadVisitor(_ *clientstate.Record, notes []wire.NFSEntry) clientstate.ProtocolState {
+	v := &visitor{slots: make(chan uint16, slots3), shares: shares{notes: map[uint64]wire.NFSEntry{}}}
 	first := rand.N(slots3) // not those that the last gateway began with
 	for i := range slots3 {
 		v.slots <- uint16((first + i) % slots3)

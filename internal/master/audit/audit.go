@@ -15,17 +15,17 @@ import (
 
 // Rule decides the events of one kind of operation. It is called before the operation is evaluated, and
 // may read the old state. If the operation takes effect, after is called with the reply and adds the events.
-type Rule func(log event.Log, by *wire.Holder, o *wire.Operation) (after func(reply wire.Message) error)
+type Rule func(log event.Log, by *wire.Principal, o *wire.Operation) (after func(reply wire.Message) error)
 
 // None is the Rule for a routine change that has no event.
-func None(event.Log, *wire.Holder, *wire.Operation) func(wire.Message) error {
+func None(event.Log, *wire.Principal, *wire.Operation) func(wire.Message) error {
 	return func(wire.Message) error { return nil }
 }
 
 // Event returns the Rule for a change with one event. describe sees the state before the change.
 // It returns an empty event to log nothing.
 func Event[M wire.Message](describe func(meta.Tx, M) wire.Event) Rule {
-	return func(log event.Log, _ *wire.Holder, o *wire.Operation) func(wire.Message) error {
+	return func(log event.Log, _ *wire.Principal, o *wire.Operation) func(wire.Message) error {
 		e := describe(log.Tx, o.Body.(M))
 		return func(wire.Message) error {
 			if e.What == "" {
@@ -38,9 +38,9 @@ func Event[M wire.Message](describe func(meta.Tx, M) wire.Event) Rule {
 
 // isOwn tells whether a client is part of a node, by the names that all releases give those.
 // No key is believed that.
-func isOwn(by *wire.Holder, name string) bool {
+func isOwn(by *wire.Principal, name string) bool {
 	role, _, ok := strings.Cut(name, " ")
-	return ok && by.Kind != wire.HolderKey && (role == "gateway" || role == "nfs" || role == "s3" || role == "schedule" || role == "backup")
+	return ok && by.Kind != wire.PrincipalKey && (role == "gateway" || role == "nfs" || role == "s3" || role == "schedule" || role == "backup")
 }
 
 // What is done to things.

@@ -23,7 +23,7 @@ import (
 type fixture struct {
 	*testing.T
 	tx       metatest.Mem
-	holder   wire.Holder
+	holder   wire.Principal
 	versions map[string]uint64
 	seen     uint64
 }
@@ -117,25 +117,25 @@ func TestWhatDocumentsSay(t *testing.T) {
 		{"gateway n2", "address-node/n2", has(99, 2), "address 192.0.2.1 is held by n2: n1 released it"},
 		{"gateway n3", "address-node/n3", has(98, 3), "address 192.0.2.1 is held by n3: n2 held it, and its session ended"},
 		{"gateway n3", "address-node/n3", state.AddressNode{
-			Session: 98, Has: has(98, 4).Has, Lapsed: map[netip.Addr]state.AddressLapse{net.Addr(): {Epoch: 3, Stalled: 4000}},
-		}, "address 192.0.2.1 expired on n3: " + wire.AddressLapseCause(4000) + "; address 192.0.2.1 is held by n3: it had expired there"},
+			Session: 98, Has: has(98, 4).Has, Expired: map[netip.Addr]state.AddressExpiry{net.Addr(): {Epoch: 3, Stalled: 4000}},
+		}, "address 192.0.2.1 expired on n3: " + wire.AddressExpiryCause(4000) + "; address 192.0.2.1 is held by n3: it had expired there"},
 	} {
 		s.put(cmp.Or(x.host, "desk:1"), x.name, x.value)
 		s.want(x.want)
 	}
-	s.holder.Kind = wire.HolderKey // hides behind no name
+	s.holder.Kind = wire.PrincipalKey // hides behind no name
 	s.put("schedule s n1", "image/p/i", image())
 	s.want("snapshot p/i@mine deleted")
 }
 
 func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
 	s := newState(t)
-	x, err := meta.NFSClients(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "c", Label: "NFSv4 desk"})
+	x, err := meta.NFSClients(&s.tx).Take(1, &wire.TakeNFSClient{At: "192.0.2.1", Name: "c", Label: "NFSv4 desk"})
 	s.check(err)
-	o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.ClearTenant{Forget: true}}
+	o := &wire.Operation{For: wire.OnBehalf{ClientEpoch: x.ClientEpoch}, Body: &wire.ClearNFSClient{Forget: true}}
 	for _, host := range []string{state.ExportSessions + "n1", "desk:1"} {
 		for _, gone := range []bool{false, true} {
-			s.check(Evicted(s.log(host), &s.holder, o)(&wire.TenantAnswer{Yes: gone}))
+			s.check(Evicted(s.log(host), &s.holder, o)(&wire.NFSClientAnswer{Yes: gone}))
 		}
 	}
 	s.want("client NFSv4 desk evicted from 192.0.2.1: its locks were released")
@@ -143,10 +143,10 @@ func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
 
 func TestAMachineThatTakesTheNameOfAnNFSClientIsReported(t *testing.T) {
 	s := newState(t)
-	x, err := meta.NFSClients(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "4/Linux NFSv4.2 localhost", Label: "nfs4 192.0.2.11"})
+	x, err := meta.NFSClients(&s.tx).Take(1, &wire.TakeNFSClient{At: "192.0.2.1", Name: "4/Linux NFSv4.2 localhost", Label: "nfs4 192.0.2.11"})
 	s.check(err)
 	for _, displaced := range []bool{false, true} {
-		o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.LabelTenant{Label: "nfs4 192.0.2.12", Displaced: displaced}}
+		o := &wire.Operation{For: wire.OnBehalf{ClientEpoch: x.ClientEpoch}, Body: &wire.LabelNFSClient{Label: "nfs4 192.0.2.12", Displaced: displaced}}
 		s.check(Displaced(s.log(state.ExportSessions+"n1"), &s.holder, o)(&wire.Empty{}))
 	}
 	s.want(`client nfs4 192.0.2.12 took over the NFS client name "Linux NFSv4.2 localhost" from 192.0.2.11, which lost its locks and open files: ` +

@@ -9,7 +9,7 @@ import (
 
 // ForS3Client returns a log that names the S3 client of an operation as the actor. The host remains the
 // gateway. Only a gateway is trusted to name a client.
-func ForS3Client(log event.Log, by *wire.Holder, o *wire.Operation) event.Log {
+func ForS3Client(log event.Log, by *wire.Principal, o *wire.Operation) event.Log {
 	if c := o.S3Client; c != nil && isOwn(by, log.By.Host) {
 		log.By = wire.Actor{Key: c.Key, Addr: c.Addr, Host: log.By.Host, Command: c.Operation}
 	}
@@ -17,7 +17,7 @@ func ForS3Client(log event.Log, by *wire.Holder, o *wire.Operation) event.Log {
 }
 
 // Bucket is the Rule for creating, changing and deleting a bucket.
-func Bucket(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
+func Bucket(log event.Log, by *wire.Principal, o *wire.Operation) func(wire.Message) error {
 	return func(reply wire.Message) error { return bucket(log, o.Body, reply, isOwn(by, log.By.Host)) }
 }
 

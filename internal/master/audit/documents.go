@@ -117,7 +117,7 @@ type change struct {
 }
 
 // Documents is the Rule for wire.PutDocuments.
-func Documents(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
+func Documents(log event.Log, by *wire.Principal, o *wire.Operation) func(wire.Message) error {
 	changes, err := changesOf(log.Tx, o.Body.(*wire.PutDocuments))
 	return func(wire.Message) error {
 		if err != nil {

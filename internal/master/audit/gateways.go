@@ -68,7 +68,7 @@ func (c *change) addresses(log event.Log) error {
 			continue
 		}
 		events = append(events, wire.Event{
-			Kind: wire.EventAddress, Subject: addr, What: "expired on " + c.subject, Cause: wire.AddressLapseCause(lapse.Stalled), Epoch: ashlar.Epoch(lapse.Turn),
+			Kind: wire.EventAddress, Subject: addr, What: "expired on " + c.subject, Cause: wire.AddressExpiryCause(lapse.Stalled), Epoch: ashlar.Epoch(lapse.Turn),
 		})
 	}
 	for _, addr := range slices.Sorted(maps.Keys(now.Has)) {

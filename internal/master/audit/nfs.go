@@ -9,9 +9,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Displaced is the Rule for wire.LabelTenant. A machine may have taken over the name of another NFS 4 client.
-func Displaced(log event.Log, _ *wire.Holder, o *wire.Operation) func(wire.Message) error {
-	m := o.Body.(*wire.LabelTenant)
+// Displaced is the Rule for wire.LabelNFSClient. A machine may have taken over the name of another NFS 4 client.
+func Displaced(log event.Log, _ *wire.Principal, o *wire.Operation) func(wire.Message) error {
+	m := o.Body.(*wire.LabelNFSClient)
 	was, err := meta.NFSClients(log.Tx).Get(o.For.ID)
 	return func(wire.Message) error {
 		if err != nil || !m.Displaced {
@@ -28,11 +28,11 @@ func Displaced(log event.Log, _ *wire.Holder, o *wire.Operation) func(wire.Messa
 	}
 }
 
-// Evicted is the Rule for wire.ClearTenant.
-func Evicted(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
+// Evicted is the Rule for wire.ClearNFSClient.
+func Evicted(log event.Log, by *wire.Principal, o *wire.Operation) func(wire.Message) error {
 	t, err := meta.NFSClients(log.Tx).Get(o.For.ID)
 	return func(reply wire.Message) error {
-		if gone, ok := reply.(*wire.TenantAnswer); err != nil || isOwn(by, log.By.Host) || !ok || !gone.Yes {
+		if gone, ok := reply.(*wire.NFSClientAnswer); err != nil || isOwn(by, log.By.Host) || !ok || !gone.Yes {
 			return err
 		}
 		return log.Add(wire.Event{Kind: wire.EventClient, Subject: t.Label, What: "evicted from " + t.At + ": its locks were released"})

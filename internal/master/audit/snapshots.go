@@ -12,7 +12,7 @@ import (
 
 // Snapshot is the Rule for the operations on volume snapshots. It adds no events for temporary snapshots, nor
 // for the routine work of schedules and backups.
-func Snapshot(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
+func Snapshot(log event.Log, by *wire.Principal, o *wire.Operation) func(wire.Message) error {
 	var m wire.DeleteSnapshot
 	switch b := o.Body.(type) {
 	case *wire.CreateSnapshot:

@@ -47,7 +47,7 @@ type Table struct {
 	mu        sync.Mutex
 	pending   map[ashlar.SessionID]*outbox // by gateway session
 	contended map[ashlar.Inode]conflict
-	unhosted  map[wire.Turn]clock.Time // since when a client has been seen without a gateway
+	unhosted  map[wire.ClientEpoch]clock.Time // since when a client has been seen without a gateway
 	pruned    clock.Time
 	recalled  signal // pending has changed
 	returned  signal
@@ -82,7 +82,7 @@ func (s *signal) raise() {
 func New(c clock.Clock) *Table {
 	return &Table{
 		clock: c, pending: map[ashlar.SessionID]*outbox{}, contended: map[ashlar.Inode]conflict{},
-		unhosted: map[wire.Turn]clock.Time{},
+		unhosted: map[wire.ClientEpoch]clock.Time{},
 	}
 }
 
@@ -103,7 +103,7 @@ func (t *Table) contend(inos []ashlar.Inode) (until clock.Time) {
 		t.pruned = now
 		maps.DeleteFunc(t.contended, func(_ ashlar.Inode, c conflict) bool { return now.Sub(c.last) > CoolDown })
 		maps.DeleteFunc(t.pending, func(_ ashlar.SessionID, o *outbox) bool { return now.Sub(o.used) > CoolDown })
-		maps.DeleteFunc(t.unhosted, func(_ wire.Turn, since clock.Time) bool { return now.Sub(since) > forgetAfter })
+		maps.DeleteFunc(t.unhosted, func(_ wire.ClientEpoch, since clock.Time) bool { return now.Sub(since) > forgetAfter })
 	}
 	for _, ino := range inos {
 		c, ok := t.contended[ino]
@@ -179,15 +179,15 @@ func (t *Table) sort(tx meta.Tx, ino ashlar.Inode) (left int, expired []wire.Del
 		return 0, nil, err
 	}
 	for _, d := range all {
-		x, err := clients.Get(d.Tenant)
+		x, err := clients.Get(d.NFSClient)
 		if err != nil {
 			return 0, nil, err
 		}
-		_, leaseExpired, err := clients.Expiry(d.Tenant)
+		_, leaseExpired, err := clients.Expiry(d.NFSClient)
 		if err != nil {
 			return 0, nil, err
 		}
-		if (x.Host != 0 || !leaseExpired) && t.post(x, d) {
+		if (x.Gateway != 0 || !leaseExpired) && t.post(x, d) {
 			left++
 		} else {
 			expired = append(expired, d)
@@ -198,20 +198,20 @@ func (t *Table) sort(tx meta.Tx, ino ashlar.Inode) (left int, expired []wire.Del
 
 // post queues a recall for the holder's gateway. It reports whether the holder may still trust the
 // delegation.
-func (t *Table) post(x *wire.Tenant, d wire.Delegation) (trusted bool) {
+func (t *Table) post(x *wire.NFSClient, d wire.Delegation) (trusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.clock.Now()
-	if x.Host == 0 {
-		if _, seen := t.unhosted[x.Turn]; !seen {
-			t.unhosted[x.Turn] = now
+	if x.Gateway == 0 {
+		if _, seen := t.unhosted[x.ClientEpoch]; !seen {
+			t.unhosted[x.ClientEpoch] = now
 		}
-		return now.Sub(t.unhosted[x.Turn]) < RevokeAfter
+		return now.Sub(t.unhosted[x.ClientEpoch]) < RevokeAfter
 	}
-	o := t.pending[x.Host]
+	o := t.pending[x.Gateway]
 	if o == nil {
 		o = &outbox{recalls: map[wire.Delegation]bool{}}
-		t.pending[x.Host] = o
+		t.pending[x.Gateway] = o
 	}
 	o.recalls[d], o.used = true, now
 	t.recalled.raise()
@@ -246,7 +246,7 @@ func (t *Table) fetch(host ashlar.SessionID) (*wire.DelegationRecalls, <-chan st
 	r := &wire.DelegationRecalls{}
 	if o := t.pending[host]; o != nil {
 		all := slices.SortedFunc(maps.Keys(o.recalls), func(a, b wire.Delegation) int {
-			return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Key, b.Key))
+			return cmp.Or(cmp.Compare(a.NFSClient, b.NFSClient), cmp.Compare(a.Key, b.Key))
 		})
 		r.List = all[:min(len(all), wire.RecallsMax)]
 		for _, d := range r.List {

@@ -36,15 +36,15 @@ func TestTheLeaderRevokesADelegationOnlyAfterALeaseWithoutAGateway(t *testing.T)
 	const ino = ashlar.Inode(key.VolumePartition)<<52 | 7
 	st, c := new(memory), new(stoppedClock)
 	table, clients := New(c), meta.NFSClients(&st.tx)
-	take := func() *wire.Tenant { // by a session that has ended
-		x, err := clients.Take(99, &wire.TakeTenant{At: "192.0.2.1", Name: "c", Label: "c"})
+	take := func() *wire.NFSClient { // by a session that has ended
+		x, err := clients.Take(99, &wire.TakeNFSClient{At: "192.0.2.1", Name: "c", Label: "c"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return x
 	}
 	id := take().ID
-	if err := clients.Delegate(id, wire.Note{Key: 4, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}); err != nil {
+	if err := clients.Delegate(id, wire.NFSEntry{Key: 4, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}); err != nil {
 		t.Fatal(err)
 	}
 	after := func(d time.Duration) error {

@@ -48,7 +48,7 @@ func (t *Term) Events(tx meta.Tx, by *rpc.Peer) event.Log {
 	log := event.Log{Tx: tx, Time: t.ClusterTime(), Term: t.Number}
 	if by != nil {
 		log.By, log.Source = by.Actor(), event.Administrators
-		if h := &by.Holder; h.Kind == wire.HolderKey && !h.Admin {
+		if h := &by.Principal; h.Kind == wire.PrincipalKey && !h.Admin {
 			log.Source = event.Source(h.ID)
 		}
 	}

@@ -30,7 +30,7 @@ func delegated(tx meta.Tx, inos ...ashlar.Inode) error {
 // write no inode, and for a new delegation that conflicts with an exclusive lease.
 func (t *Tables) checkIntent(tx meta.Tx, env *meta.Env, body wire.Message) error {
 	if m, ok := body.(*wire.Delegate); ok {
-		inos := []ashlar.Inode{m.Note.Delegated()}
+		inos := []ashlar.Inode{m.Entry.Delegated()}
 		if err := meta.CheckDelegate(tx, env, m); err != nil { // a refusal costs no log entry
 			return err
 		}

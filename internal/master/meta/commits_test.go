@@ -46,11 +46,11 @@ func TestSeveralCommitsAreOneChange(t *testing.T) {
 		}
 	}
 	bad := &wire.Commits{List: append([]wire.Commit(nil), m.List...)}
-	bad.List[1].Set = wire.Behind{Valid: wire.SetSize}
+	bad.List[1].Set = wire.DeferredTimes{Valid: wire.SetSize}
 	if _, err := do(bad); err == nil {
 		t.Error("a size is set behind")
 	}
-	m.List[1].Set = wire.Behind{Valid: wire.SetBehind, Atime: 7, Mtime: 77, Ctime: 1 << 30}
+	m.List[1].Set = wire.DeferredTimes{Valid: wire.SetDeferredTimes, Atime: 7, Mtime: 77, Ctime: 1 << 30}
 	first, err := do(m)
 	if err != nil {
 		t.Fatal(err)

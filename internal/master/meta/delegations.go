@@ -23,8 +23,8 @@ func IsDelegated(tx Tx, ino ashlar.Inode) bool {
 // CheckDelegate returns ErrNotDelegable unless the stored state allows a delegation. Any lock
 // prevents it, because a client grants read locks on a delegated file locally.
 func CheckDelegate(tx Tx, env *Env, m *wire.Delegate) error {
-	ino := m.Note.Delegated()
-	if ino == 0 || m.Note.Inode != 0 {
+	ino := m.Entry.Delegated()
+	if ino == 0 || m.Entry.Inode != 0 {
 		return ashlar.E("delegate", ashlar.Invalid, "", errors.New("the note is not a delegation (a bug in the sender)"))
 	}
 	e, err := entryOf(tx, env, ino)
@@ -50,13 +50,13 @@ func delegate(tx Tx, env *Env, id ashlar.SessionID, m *wire.Delegate) (wire.Mess
 	if err := CheckDelegate(tx, env, m); err != nil {
 		return nil, "", err
 	}
-	return &wire.Empty{}, fmt.Sprintf("read delegation for tenant %d", uint64(id)), NFSClients(tx).Delegate(id, m.Note)
+	return &wire.Empty{}, fmt.Sprintf("read delegation for tenant %d", uint64(id)), NFSClients(tx).Delegate(id, m.Entry)
 }
 
 // CountDelegations evaluates wire.CountDelegations.
 func CountDelegations(tx Tx, m *wire.CountDelegations) (_ wire.Message, err error) {
-	r := &wire.DelegationCounts{Counts: make([]uint32, len(m.Tenants))}
-	for i, id := range m.Tenants {
+	r := &wire.DelegationCounts{Counts: make([]uint32, len(m.NFSClients))}
+	for i, id := range m.NFSClients {
 		if r.Counts[i], err = NFSClients(tx).CountDelegations(id); err != nil {
 			return nil, err
 		}

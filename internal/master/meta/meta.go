@@ -14,7 +14,7 @@
 //	meta/session    sessions, kept results, fences
 //	meta/lock       locks of files: who holds, who waits
 //	meta/event      the event log
-//	meta/tenant     clients of gateways: their hosts, notes and open files
+//	meta/nfsclient     clients of gateways: their hosts, notes and open files
 //	meta/authority  the authority, and the keys of clients and nodes
 //	meta/placement  pools, disks, placement groups
 //	meta/document   small versioned records by name

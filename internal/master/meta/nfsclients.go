@@ -9,14 +9,14 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/nfsclient"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
-	"github.com/ashlarfs/ashlar/internal/master/meta/tenant"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // NFSClients returns the table of NFS clients.
-func NFSClients(tx Tx) tenant.Table {
-	return tenant.Table{
+func NFSClients(tx Tx) nfsclient.Table {
+	return nfsclient.Table{
 		Tx: tx,
 		Acts: func(id ashlar.SessionID) (bool, error) {
 			s, err := session.Get(tx, id)
@@ -28,38 +28,38 @@ func NFSClients(tx Tx) tenant.Table {
 
 // evaluateFor evaluates an operation that is done for an NFS client.
 func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note string, err error) {
-	if !wire.OfTenant(o.Body) {
+	if !wire.AllowedOnBehalf(o.Body) {
 		return nil, "", ashlar.E("tenant", ashlar.Invalid, fmt.Sprintf("%T", o.Body), nil)
 	}
 	t := NFSClients(tx)
-	x, err := t.Hosted(o.Session, o.For.Turn)
+	x, err := t.Hosted(o.Session, o.For.ClientEpoch)
 	if err != nil {
 		return nil, "", err
 	}
 	switch m := o.Body.(type) {
-	case *wire.GetNotes:
+	case *wire.GetNFSEntries:
 		list, err := someEntries(t, x.ID, m.From)
-		return &wire.Notes{List: list}, "", err
+		return &wire.NFSEntries{List: list}, "", err
 	case *wire.TestHeld:
-		return &wire.TenantAnswer{Yes: lock.Holds(tx, x.ID, m.Inode, m.Owner)}, "", nil
+		return &wire.NFSClientAnswer{Yes: lock.Holds(tx, x.ID, m.Inode, m.Owner)}, "", nil
 	case *wire.Delegate:
 		return delegate(tx, env, x.ID, m)
-	case *wire.PutNotes:
+	case *wire.PutNFSEntries:
 		return &wire.Empty{}, fmt.Sprintf("%d notes of tenant %d", len(m.List), uint64(x.ID)), t.Put(x.ID, m.List)
-	case *wire.LabelTenant:
+	case *wire.LabelNFSClient:
 		t.Relabel(x, m.Label)
 		return &wire.Empty{}, fmt.Sprintf("tenant %d is now %q", uint64(x.ID), m.Label), nil
-	case *wire.LeaveTenant:
+	case *wire.LeaveNFSClient:
 		if err = t.Put(x.ID, m.List); err == nil {
 			t.Leave(x)
 		}
 		return &wire.Empty{}, fmt.Sprintf("tenant %d left", uint64(x.ID)), err
-	case *wire.LapseTenant:
-		note, err := setLeaseExpired(tx, env, x.Turn, m.Lapsed)
+	case *wire.ExpireNFSClient:
+		note, err := setLeaseExpired(tx, env, x.ClientEpoch, m.Expired)
 		return &wire.Empty{}, note, err
-	case *wire.ClearTenant:
+	case *wire.ClearNFSClient:
 		more, note, err := clearNFSClient(tx, env, x, m.Forget)
-		return &wire.TenantAnswer{Yes: !more}, note, err
+		return &wire.NFSClientAnswer{Yes: !more}, note, err
 	}
 	reply, note, err = evaluateBody(tx, env, o)
 	if err != nil || len(o.For.Value) == 0 || !wire.Changes(o.Body) {
@@ -69,39 +69,37 @@ func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note s
 }
 
 // putProgress stores the progress record of an operation, with the inode of its reply if that has one.
-func putProgress(t tenant.Table, of *wire.Tenancy, reply wire.Message) error {
+func putProgress(t nfsclient.Table, of *wire.OnBehalf, reply wire.Message) error {
 	var result [wire.ResultSize]byte
 	if e, ok := reply.(*wire.Entry); ok {
 		binary.LittleEndian.PutUint64(result[:], uint64(e.Attr.Inode))
 		binary.LittleEndian.PutUint32(result[8:], e.Attr.Gen)
 	}
-	return t.Put(of.ID, []wire.Note{{Key: of.Key, Value: slices.Concat(of.Value, result[:])}})
+	return t.Put(of.ID, []wire.NFSEntry{{Key: of.Key, Value: slices.Concat(of.Value, result[:])}})
 }
 
 // evaluateNFSClients evaluates what anybody may ask about NFS clients.
 func evaluateNFSClients(tx Tx, o *wire.Operation) (reply wire.Message, note string, handled bool, err error) {
 	t := NFSClients(tx)
 	switch m := o.Body.(type) {
-	case *wire.FindTenant:
+	case *wire.FindNFSClient:
 		if m.ID != 0 {
 			reply, err = t.Get(m.ID)
 		} else {
 			reply, err = t.Find(m.At, m.Name)
 		}
-	case *wire.TakeTenant:
+	case *wire.TakeNFSClient:
 		reply, note, err = takeNFSClient(t, o.Session, m)
-	case *wire.AdoptTenant:
-		reply, note, err = takeNFSClient(t, o.Session, &m.TakeTenant)
 	case *wire.RecallDelegations: // package leasing has waited for them
 		reply = &wire.Empty{}
-	case *wire.ListTenants:
+	case *wire.ListNFSClients:
 		reply, err = listNFSClients(t, m)
-	case *wire.ListLapses:
-		r := new(wire.LapseList)
-		r.List, err = t.Expiries(m.From, wire.TenantsMax)
+	case *wire.ListNFSExpiries:
+		r := new(wire.NFSExpiries)
+		r.List, err = t.Expiries(m.From, wire.NFSClientsMax)
 		reply = r
 	case *wire.TestShare:
-		r := new(wire.TenantAnswer)
+		r := new(wire.NFSClientAnswer)
 		r.Yes, err = t.Denies(m.Inode, m.Access)
 		reply = r
 	default:
@@ -113,7 +111,7 @@ func evaluateNFSClients(tx Tx, o *wire.Operation) (reply wire.Message, note stri
 	return reply, note, true, nil
 }
 
-func takeNFSClient(t tenant.Table, host ashlar.SessionID, m *wire.TakeTenant) (x *wire.Tenant, note string, err error) {
+func takeNFSClient(t nfsclient.Table, host ashlar.SessionID, m *wire.TakeNFSClient) (x *wire.NFSClient, note string, err error) {
 	if x, err = t.Take(host, m); err != nil {
 		return nil, "", err
 	}
@@ -121,28 +119,28 @@ func takeNFSClient(t tenant.Table, host ashlar.SessionID, m *wire.TakeTenant) (x
 }
 
 // someEntries returns as many as a message takes.
-func someEntries(t tenant.Table, id ashlar.SessionID, from uint64) (list []wire.Note, err error) {
-	err = t.Entries(id, from, func(n wire.Note) bool {
+func someEntries(t nfsclient.Table, id ashlar.SessionID, from uint64) (list []wire.NFSEntry, err error) {
+	err = t.Entries(id, from, func(n wire.NFSEntry) bool {
 		list = append(list, n)
-		return len(list) < wire.NotesMax
+		return len(list) < wire.NFSEntriesMax
 	})
 	return list, err
 }
 
-func listNFSClients(t tenant.Table, m *wire.ListTenants) (*wire.TenantList, error) {
-	all, err := t.List(m.From, wire.TenantsMax)
-	r := &wire.TenantList{List: make([]wire.TenantStatus, len(all))}
+func listNFSClients(t nfsclient.Table, m *wire.ListNFSClients) (*wire.NFSClientList, error) {
+	all, err := t.List(m.From, wire.NFSClientsMax)
+	r := &wire.NFSClientList{List: make([]wire.NFSClientStatus, len(all))}
 	for i := 0; i < len(all) && err == nil; i++ {
-		if r.List[i].Tenant = *all[i]; m.Count {
+		if r.List[i].NFSClient = *all[i]; m.Count {
 			r.List[i], err = nfsClientStatus(t, all[i])
 		}
 	}
 	return r, err
 }
 
-func nfsClientStatus(t tenant.Table, x *wire.Tenant) (wire.TenantStatus, error) {
-	s := wire.TenantStatus{Tenant: *x, HostName: clientOf(t.Tx, x.Host), Locked: lock.Files(t.Tx, x.ID)}
-	err := t.Entries(x.ID, 0, func(n wire.Note) bool {
+func nfsClientStatus(t nfsclient.Table, x *wire.NFSClient) (wire.NFSClientStatus, error) {
+	s := wire.NFSClientStatus{NFSClient: *x, GatewayName: clientOf(t.Tx, x.Gateway), Locked: lock.Files(t.Tx, x.ID)}
+	err := t.Entries(x.ID, 0, func(n wire.NFSEntry) bool {
 		if n.Inode != 0 {
 			s.Opens++
 		}
@@ -153,7 +151,7 @@ func nfsClientStatus(t tenant.Table, x *wire.Tenant) (wire.TenantStatus, error) 
 
 // clearNFSClient removes some of what an NFS client has. Entries go first: a host that takes it between two steps must not
 // find it whole while locks are gone.
-func clearNFSClient(tx Tx, env *Env, x *wire.Tenant, forget bool) (more bool, note string, err error) {
+func clearNFSClient(tx Tx, env *Env, x *wire.NFSClient, forget bool) (more bool, note string, err error) {
 	t := NFSClients(tx)
 	list, err := someEntries(t, x.ID, 0)
 	if err != nil {
@@ -163,10 +161,10 @@ func clearNFSClient(tx Tx, env *Env, x *wire.Tenant, forget bool) (more bool, no
 		list[i].Value = nil
 	}
 	note = fmt.Sprintf("tenant %d cleared", uint64(x.ID))
-	if err := t.Put(x.ID, list); err != nil || len(list) == wire.NotesMax {
+	if err := t.Put(x.ID, list); err != nil || len(list) == wire.NFSEntriesMax {
 		return true, note, err
 	}
-	more, released, err := lock.Release(tx, lockEnv(tx, env), x.ID, wire.NotesMax)
+	more, released, err := lock.Release(tx, lockEnv(tx, env), x.ID, wire.NFSEntriesMax)
 	if err != nil {
 		return false, "", err
 	}
@@ -181,13 +179,13 @@ func clearNFSClient(tx Tx, env *Env, x *wire.Tenant, forget bool) (more bool, no
 
 // ExpireNFSClient ends the lease of an NFS client that has had no host since an ownership epoch. An NFS client with locks or
 // open files is marked as expired. Of any other it removes a part, and reports whether more is left.
-func ExpireNFSClient(tx Tx, env *Env, turn wire.Turn) (more bool, note string, err error) {
+func ExpireNFSClient(tx Tx, env *Env, turn wire.ClientEpoch) (more bool, note string, err error) {
 	t := NFSClients(tx)
 	x, err := t.Get(turn.ID)
 	switch {
 	case errors.Is(err, ashlar.NotExist):
 		return false, "", nil
-	case err != nil || x.Turn != turn || x.Host != 0:
+	case err != nil || x.ClientEpoch != turn || x.Gateway != 0:
 		return false, "", err
 	}
 	switch n, err := StateOf(tx, x); {

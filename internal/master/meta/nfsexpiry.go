@@ -16,11 +16,11 @@ func AsExpiredHolder(err error) *lock.ExpiredHolder {
 
 // OpensOf returns the opens that an operation makes or tests. The caller removes their expired
 // rivals (tenant.Table.ExpiredRivals) before it evaluates the operation.
-func OpensOf(body wire.Message) (opens []wire.Note) {
+func OpensOf(body wire.Message) (opens []wire.NFSEntry) {
 	switch m := body.(type) {
 	case *wire.TestShare:
-		return []wire.Note{{Inode: m.Inode, Access: m.Access}}
-	case *wire.PutNotes:
+		return []wire.NFSEntry{{Inode: m.Inode, Access: m.Access}}
+	case *wire.PutNFSEntries:
 		for _, n := range m.List {
 			if n.Inode != 0 && len(n.Value) > 0 {
 				opens = append(opens, n)
@@ -30,8 +30,8 @@ func OpensOf(body wire.Message) (opens []wire.Note) {
 	return opens
 }
 
-// setLeaseExpired evaluates wire.LapseTenant.
-func setLeaseExpired(tx Tx, env *Env, turn wire.Turn, expired bool) (note string, err error) {
+// setLeaseExpired evaluates wire.ExpireNFSClient.
+func setLeaseExpired(tx Tx, env *Env, turn wire.ClientEpoch, expired bool) (note string, err error) {
 	if !expired {
 		NFSClients(tx).DeleteExpiry(turn.ID)
 		return fmt.Sprintf("tenant %d is back", uint64(turn.ID)), nil
@@ -41,9 +41,9 @@ func setLeaseExpired(tx Tx, env *Env, turn wire.Turn, expired bool) (note string
 
 // RemoveExpiredClient removes a part of an NFS client if it is still expired in an ownership epoch, and reports whether more
 // is left. It returns the NFS client once it has removed the last part.
-func RemoveExpiredClient(tx Tx, env *Env, turn wire.Turn) (removed *wire.Tenant, more bool, note string, err error) {
+func RemoveExpiredClient(tx Tx, env *Env, turn wire.ClientEpoch) (removed *wire.NFSClient, more bool, note string, err error) {
 	t := NFSClients(tx)
-	if l, expired, err := t.Expiry(turn.ID); !expired || l.Turn != turn {
+	if l, expired, err := t.Expiry(turn.ID); !expired || l.ClientEpoch != turn {
 		return nil, false, "", err
 	}
 	x, err := t.Get(turn.ID)
@@ -58,7 +58,7 @@ func RemoveExpiredClient(tx Tx, env *Env, turn wire.Turn) (removed *wire.Tenant,
 }
 
 // StateOf returns how many open and locked files an NFS client has.
-func StateOf(tx Tx, x *wire.Tenant) (int, error) {
+func StateOf(tx Tx, x *wire.NFSClient) (int, error) {
 	s, err := nfsClientStatus(NFSClients(tx), x)
 	return int(s.Opens + s.Locked), err
 }

@@ -14,7 +14,7 @@ func BeginLayerChange(tx Tx, n *NeedLayerChange) error {
 		return err
 	}
 	t := NFSClients(tx)
-	if _, err := t.Hosted(n.Op.Session, n.Op.For.Turn); err != nil {
+	if _, err := t.Hosted(n.Op.Session, n.Op.For.ClientEpoch); err != nil {
 		return err
 	}
 	return putProgress(t, &n.Op.For, nil)

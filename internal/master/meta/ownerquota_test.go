@@ -287,7 +287,7 @@ func TestClientsLearnOfOwnerQuotas(t *testing.T) {
 	f := w.At("/b/shared/f")
 	w.set(anna, wire.QuotaBytes, 7)
 	w.set(staff, wire.QuotaBytes, 9)
-	if r := *w.Must(&wire.GetRoom{Inode: f}).(*wire.Room); r != (wire.Room{Tree: math.MaxUint64, User: 7, Group: 9, ByOwner: true}) {
+	if r := *w.Must(&wire.GetFreeSpace{Inode: f}).(*wire.FreeSpace); r != (wire.FreeSpace{Tree: math.MaxUint64, User: 7, Group: 9, ByOwner: true}) {
 		t.Errorf("room: %+v", r)
 	}
 	// Clients before 0.13.0 know only StatFS, and the flag in the result of a journal.

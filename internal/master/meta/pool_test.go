@@ -317,7 +317,7 @@ func TestFreeSpaceAndRecoveriesAreThoseOfTheRightPools(t *testing.T) {
 			t.Errorf("inode %d has %d bytes free, want those of pool %d", namespacetest.Short(ino), df.Free, pool)
 		}
 	}
-	if a := w.Must(&wire.GetAllowance{Inode: root}).(*wire.AllowanceReply); a.Bytes != 100-uint64(poolSafe) || a.Ms != 1000 {
+	if a := w.Must(&wire.GetSpaceReservation{Inode: root}).(*wire.SpaceReservation); a.Bytes != 100-uint64(poolSafe) || a.Ms != 1000 {
 		t.Errorf("the allowance is %+v, want the smaller one", a)
 	}
 	base := &wire.CheckBase{Inode: root, Snapshot: w.takeSnapshot().ID}

@@ -17,7 +17,7 @@ import (
 // site is a world with a provisioning key for the volume "ours" and the pool "vm", but not for the pool "vm2".
 type site struct {
 	*world
-	holder      *wire.Holder
+	holder      *wire.Principal
 	pool, other volume
 }
 
@@ -145,7 +145,7 @@ func TestAProvisioningKeyStaysInItsPoolsAndVolumes(t *testing.T) {
 				t.Errorf("%s: %v, want %v", name, err, want)
 			}
 			for _, r := range []wire.Rights{{Volumes: s.holder.Volumes}, {Volumes: s.holder.Volumes, Provision: true, ReadOnly: true}, {Provision: true}} {
-				if want == nil && Check(s, &wire.Holder{Kind: wire.HolderKey, Rights: r}, o) == nil {
+				if want == nil && Check(s, &wire.Principal{Kind: wire.PrincipalKey, Rights: r}, o) == nil {
 					t.Errorf("%s is allowed with %+v", name, r)
 				}
 			}
@@ -184,11 +184,11 @@ func TestAProvisioningKeyReachesOnlyItsRecords(t *testing.T) {
 func TestAnOlderReleaseReadsAProvisioningKeyAsAnOrdinaryKey(t *testing.T) {
 	const deleted = 1<<32 - 1
 	for _, volumes := range [][]ashlar.VolumeID{nil, {3, 4}} {
-		b := key.Encode(&wire.Holder{Rights: wire.Rights{Provision: true, Volumes: volumes}})
-		if !bytes.Equal(b, key.Encode(&wire.Holder{Rights: wire.Rights{Volumes: append(volumes, deleted)}})) {
+		b := key.Encode(&wire.Principal{Rights: wire.Rights{Provision: true, Volumes: volumes}})
+		if !bytes.Equal(b, key.Encode(&wire.Principal{Rights: wire.Rights{Volumes: append(volumes, deleted)}})) {
 			t.Errorf("volumes %v are encoded as %x", volumes, b)
 		}
-		var h wire.Holder
+		var h wire.Principal
 		if err := key.Decode(b, &h); err != nil || h.Provision != (volumes != nil) || len(h.Volumes) != max(len(volumes), 1) {
 			t.Errorf("volumes %v are decoded as %+v: %v", volumes, h.Rights, err)
 		}

@@ -27,13 +27,13 @@ func Open(k wire.Kind) bool { return k == (&wire.Operation{}).Kind() || rules[k]
 //
 // An inode that is not there passes, so that it is refused as it is to everybody. An operation
 // is therefore checked again with the state that it is evaluated on.
-func Check(tx key.Tx, h *wire.Holder, m wire.Message) error {
+func Check(tx key.Tx, h *wire.Principal, m wire.Message) error {
 	c, where := &check{tx: tx, key: h}, alone
 	if o, ok := m.(*wire.Operation); ok {
 		c.op, m, where = o, o.Body, inSession
 	}
 	r := rules[m.Kind()]
-	if h.Kind != wire.HolderKey || r.where&where == 0 || c.op != nil && c.op.For.ID != 0 {
+	if h.Kind != wire.PrincipalKey || r.where&where == 0 || c.op != nil && c.op.For.ID != 0 {
 		c.forAdministrators()
 		return c.err
 	}
@@ -47,7 +47,7 @@ func Check(tx key.Tx, h *wire.Holder, m wire.Message) error {
 // check is a request being looked at. The first error sticks.
 type check struct {
 	tx  key.Tx
-	key *wire.Holder
+	key *wire.Principal
 	op  *wire.Operation // nil for a request outside of a session
 	err error
 

@@ -21,10 +21,10 @@ func TestEveryKindIsDecided(t *testing.T) {
 	const both = " GetGroups GetStatus GetStatusPage ListDocuments WatchDocuments ListSnapshots "
 	requests := strings.Fields(both + "FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchRecalls SyncTrust RenewCertificate")
 	reads := strings.Fields(both + `Outcome FindVolume GetPool ListDirectoryPools Lookup GetAttr Readlink Readdir GetXattr GetXattrs ListXattr StatFS StatSpace GetQuotas Access Open
-		GetOwnerQuotas GetRoom CloneTemporary
+		GetOwnerQuotas GetFreeSpace CloneTemporary
 		Release GetJournalKinds GetClock AcquireLease ReturnLeases TestLock SetLock WaitLock ReclaimLocks SetName WaitName WatchName GetImageWriter CheckBase HasBuckets`)
 	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal JournalCommit Replay
-		GetAllowance Reserve Grow Commit Commits RaiseLeases InheritLeases DelegateLocks ReturnLocks CreateSnapshot DeleteSnapshot SetImageWriter ReportRestore RestoreObject`)
+		GetSpaceReservation Reserve Grow Commit Commits RaiseLeases InheritLeases DelegateLocks ReturnLocks CreateSnapshot DeleteSnapshot SetImageWriter ReportRestore RestoreObject`)
 	w := newWorld(t)
 	for _, k := range wire.Kinds() {
 		m := wire.New(k)
@@ -34,7 +34,7 @@ func TestEveryKindIsDecided(t *testing.T) {
 		}
 		w.harmless(m)
 		for _, c := range []struct {
-			who  *wire.Holder
+			who  *wire.Principal
 			m    wire.Message
 			want []string
 		}{
@@ -43,8 +43,8 @@ func TestEveryKindIsDecided(t *testing.T) {
 			{w.key(wire.Rights{Provision: true}), m, requests},
 			{w.key(wire.Rights{Provision: true}), &wire.Operation{Body: m}, slices.Concat(reads, changes, []string{"SetQuota", "CloneTogether"})},
 			{w.key(wire.Rights{ReadOnly: true}), &wire.Operation{Body: m}, reads},
-			{w.key(wire.Rights{}), &wire.Operation{Body: m, For: wire.Tenancy{Turn: wire.Turn{ID: 1}}}, nil},
-			{&wire.Holder{Kind: wire.HolderToken}, m, nil},
+			{w.key(wire.Rights{}), &wire.Operation{Body: m, For: wire.OnBehalf{ClientEpoch: wire.ClientEpoch{ID: 1}}}, nil},
+			{&wire.Principal{Kind: wire.PrincipalToken}, m, nil},
 		} {
 			if err := Check(w, c.who, c.m); (err == nil) != slices.Contains(c.want, name) {
 				t.Errorf("%s in %T with %+v: %v", name, c.m, c.who.Rights, err)
@@ -137,7 +137,7 @@ func TestEveryInodeThatAnOperationNamesIsLookedAt(t *testing.T) {
 	}
 }
 
-func (w *world) reserve(h *wire.Holder) ashlar.Inode {
+func (w *world) reserve(h *wire.Principal) ashlar.Inode {
 	return w.must(h, &wire.ReserveInodes{Inode: w.ours.Root, N: 5}).(*wire.ReserveInodesReply).First
 }
 
@@ -158,7 +158,7 @@ func TestASessionClaimsOnlyWhatItCanHaveHad(t *testing.T) {
 	}
 }
 
-func (w *world) journal(h *wire.Holder, ino ashlar.Inode) ashlar.Kind {
+func (w *world) journal(h *wire.Principal, ino ashlar.Inode) ashlar.Kind {
 	m := &wire.Make{Parent: w.ours.Root, Name: fmt.Sprint(ino), Type: ashlar.TypeFile, Exclusive: true}
 	return w.must(h, &wire.Journal{List: []wire.Journaled{{Inode: ino, Body: m}}}).(*wire.JournalReply).Results[0].What
 }

@@ -62,7 +62,7 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.GetPool) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.ListDirectoryPools) { c.seesVolume(m.Volume) }),
 	allow(inSession, (*check).readsOwnerQuotas),
-	allow(inSession, func(c *check, m *wire.GetRoom) { c.sees(m.Inode) }),
+	allow(inSession, func(c *check, m *wire.GetFreeSpace) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.Access) { c.uses(m.Inode, m.Mask&mayWrite != 0) }),
 	allow(inSession, (*check).opens),
 	allow(inSession, always[*wire.Release]),
@@ -96,7 +96,7 @@ var _ = []bool{
 	}),
 
 	// Changes of data.
-	allow(inSession, func(c *check, m *wire.GetAllowance) { c.changes(m.Inode) }),
+	allow(inSession, func(c *check, m *wire.GetSpaceReservation) { c.changes(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.Reserve) { c.writes(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.Grow) { c.writes(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.Commit) { c.writes(m.Inode) }),

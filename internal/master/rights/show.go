@@ -12,7 +12,7 @@ import (
 
 // Show makes the answer to a request that Check has passed one for the key: it takes out what is
 // of other volumes, and adds grants.
-func Show(tx key.Tx, ring *trust.KeyRing, h *wire.Holder, request, reply wire.Message) error {
+func Show(tx key.Tx, ring *trust.KeyRing, h *wire.Principal, request, reply wire.Message) error {
 	c := &check{tx: tx, key: h}
 	if o, ok := request.(*wire.Operation); ok {
 		c.op, request = o, o.Body
@@ -69,7 +69,7 @@ func (c *check) showStatus(r *wire.StatusReply) {
 		return
 	}
 	c.fail(r.Set(&wire.Status{
-		Cluster: s.Cluster, History: s.History, Health: s.Health, Problems: []wire.Risk{}, Redundant: s.Redundant, Settled: s.Settled,
+		Cluster: s.Cluster, History: s.History, Health: s.Health, Problems: []wire.Problem{}, Redundant: s.Redundant, Settled: s.Settled,
 		Leader: s.Leader, Term: s.Term, Committed: s.Committed, Total: s.Total, Free: s.Free,
 		Masters: s.Masters, Nodes: s.Nodes, Disks: s.Disks, Pools: s.Pools, Groups: s.Groups, Upgrade: s.Upgrade,
 		Volumes: slices.DeleteFunc(s.Volumes, func(v wire.VolumeStatus) bool { return !c.hasVolume(ashlar.VolumeID(v.ID)) }),

@@ -40,7 +40,7 @@ func (c *check) ownsOpenFile() bool {
 }
 
 // reach returns what the users of a key may do with a file, all of them together.
-func reach(h *wire.Holder, a *ashlar.Attr) uint16 {
+func reach(h *wire.Principal, a *ashlar.Attr) uint16 {
 	may := uint16(mayRead | mayWrite | mayExec)
 	if h.Squash && a != nil && a.UID == 0 {
 		mode := a.Mode

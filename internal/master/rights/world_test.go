@@ -51,9 +51,9 @@ func (w *world) volume(name string) volume {
 }
 
 // key returns a key for our volume.
-func (w *world) key(r wire.Rights) *wire.Holder {
+func (w *world) key(r wire.Rights) *wire.Principal {
 	r.Volumes = append(r.Volumes, w.ours.ID)
-	return &wire.Holder{Kind: wire.HolderKey, ID: 7, Name: "k", Rights: r}
+	return &wire.Principal{Kind: wire.PrincipalKey, ID: 7, Name: "k", Rights: r}
 }
 
 func (w *world) Rollback() { w.Discard() }
@@ -68,7 +68,7 @@ func (w *world) Touched() (inos []ashlar.Inode) {
 }
 
 // do does an operation as root, with a key or without. What it wrote is the batch.
-func (w *world) do(h *wire.Holder, body wire.Message) (wire.Message, error) {
+func (w *world) do(h *wire.Principal, body wire.Message) (wire.Message, error) {
 	w.Commit()
 	w.seq++
 	o := &wire.Operation{Session: w.session, Seq: w.seq, Lowest: w.seq, Cred: ashlar.Cred{Checked: true}, Leases: true, Body: body, By: h}
@@ -85,7 +85,7 @@ func (w *world) do(h *wire.Holder, body wire.Message) (wire.Message, error) {
 	return reply, err
 }
 
-func (w *world) must(h *wire.Holder, body wire.Message) wire.Message {
+func (w *world) must(h *wire.Principal, body wire.Message) wire.Message {
 	w.t.Helper()
 	reply, err := w.do(h, body)
 	if err != nil {

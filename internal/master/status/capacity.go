@@ -76,7 +76,7 @@ func (r *builder) poolFilling(p *placement.Pool, c *report.Capacity, size uint64
 	if absent := slices.DeleteFunc(r.absentDisks(), func(id ashlar.DiskID) bool { return !r.v.HoldsPool(id, p.ID) }); len(absent) > 0 {
 		first = "the figures omit " + r.absentNames(absent) + ", so bring the disks back first; otherwise "
 	}
-	r.problem(topic{kind: wire.RiskPoolFilling, subject: p.Name}, warning, what,
+	r.problem(topic{kind: wire.ProblemPoolFilling, subject: p.Name}, warning, what,
 		first+fmt.Sprintf("delete files or snapshots, or add disks to the nodes that have the least free space: ashlar disk add NODE DIRECTORY; "+
 			"to see what uses the space: ashlar usage --pool %s; to compare the disks: ashlar disk list", p.Name))
 	return true
@@ -92,7 +92,7 @@ func diskName(st *wire.DiskStatus) string {
 // diskFilling warns about a disk that is much fuller than its pools.
 func (r *builder) diskFilling(st *wire.DiskStatus) {
 	if st.State == healthy && st.Groups+st.ShardSets > 0 && below(st.Free, st.Total-min(st.Reserve, st.Total), diskLow) {
-		r.problem(ofDisk(wire.RiskDiskFilling, st), warning,
+		r.problem(ofDisk(wire.ProblemDiskFilling, st), warning,
 			fmt.Sprintf("%s has only %s free: when it is full, writes to the files on it fail", diskName(st), config.FormatSize(st.Free)),
 			fmt.Sprintf("wait for rebalancing, remove other data from the disk's file system, or mount another disk and run: ashlar disk add %s DIRECTORY; for details: ashlar why disk %d", st.Node, st.ID))
 	}
@@ -103,10 +103,10 @@ func (r *builder) diskInodes(st *wire.DiskStatus) {
 	next := fmt.Sprintf("delete small files, or enlarge the disk's file system; or mount a disk with more inodes on %s, such as one with XFS, and run: ashlar disk replace %d DIRECTORY", st.Node, st.ID)
 	switch {
 	case st.State == diskFull && st.Free > 0:
-		r.problem(ofDisk(wire.RiskDiskInodes, st), degraded,
+		r.problem(ofDisk(wire.ProblemDiskInodes, st), degraded,
 			fmt.Sprintf("%s is out of inodes, although it has %s free: writes of new data fail", diskName(st), config.FormatSize(st.Free)), next)
 	case st.State == healthy && below(st.FreeInodes, st.Inodes, diskLow) && st.FreeInodes < st.Free/wire.SmallFileSpace:
-		r.problem(ofDisk(wire.RiskDiskInodes, st), warning,
+		r.problem(ofDisk(wire.ProblemDiskInodes, st), warning,
 			fmt.Sprintf("%s is running out of inodes: %d of %d are free", diskName(st), st.FreeInodes, st.Inodes), next)
 	}
 }

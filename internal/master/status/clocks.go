@@ -17,7 +17,7 @@ func (r *builder) masterClocks() {
 
 // clock reports a node whose clock differs from the cluster time, unless it is already reported.
 func (r *builder) clock(node string, ahead time.Duration) {
-	reported := func(p wire.Risk) bool { return p.Kind == wire.RiskClockSkew && p.Node == node }
+	reported := func(p wire.Problem) bool { return p.Kind == wire.ProblemClockSkew && p.Node == node }
 	if ahead.Abs() <= wire.ClockSkewMax || slices.ContainsFunc(r.s.Problems, reported) {
 		return
 	}
@@ -25,7 +25,7 @@ func (r *builder) clock(node string, ahead time.Duration) {
 	if ahead < 0 {
 		where = "behind"
 	}
-	r.problem(ofNode(wire.RiskClockSkew, node), warning, fmt.Sprintf("the clock of node %s is %s %s the cluster time", node, ahead.Abs().Round(time.Second), where),
+	r.problem(ofNode(wire.ProblemClockSkew, node), warning, fmt.Sprintf("the clock of node %s is %s %s the cluster time", node, ahead.Abs().Round(time.Second), where),
 		fmt.Sprintf("check NTP on %s with `timedatectl` or `chronyc tracking`; if that clock is right, check the clocks of the masters; "+
 			"S3 lifecycle rules expire objects early if the cluster time and a gateway's clock are ahead", node))
 }

@@ -110,23 +110,23 @@ func (r *builder) diskProblems(d *placement.Disk, st *wire.DiskStatus) {
 	}
 	switch st.State {
 	case diskFailed:
-		outOfService(wire.RiskDiskFailed, fmt.Sprintf("%s failed: %s", name, st.Error),
+		outOfService(wire.ProblemDiskFailed, fmt.Sprintf("%s failed: %s", name, st.Error),
 			"check the kernel log; if the disk is healthy, repair and mount its file system and restart the node")
 	case diskStalled:
-		outOfService(wire.RiskDiskStalled, fmt.Sprintf("%s %s", name, st.Error),
+		outOfService(wire.ProblemDiskStalled, fmt.Sprintf("%s %s", name, st.Error),
 			"the disk returns to service when it responds again; check the kernel log")
 	case diskOffline:
 		if n := r.v.Nodes[d.Node]; n != nil && n.Up && !r.isRefused(d.ID) { // otherwise another problem names the cause
-			outOfService(wire.RiskDiskOffline, name+" is offline, although its node is up",
+			outOfService(wire.ProblemDiskOffline, name+" is offline, although its node is up",
 				"check the node's log and that the disk is mounted; the disk rejoins as soon as it is readable")
 		}
 	case diskFull:
 		if st.Free == 0 { // otherwise it lacks inodes: see diskInodes
-			r.problem(ofDisk(wire.RiskDiskFull, st), degraded, name+" is full", "delete files, or mount another disk and run: ashlar disk add "+st.Node+" DIRECTORY"+why)
+			r.problem(ofDisk(wire.ProblemDiskFull, st), degraded, name+" is full", "delete files, or mount another disk and run: ashlar disk add "+st.Node+" DIRECTORY"+why)
 		}
 	case diskDraining:
 		if d.Why != "" {
-			r.problem(ofDisk(wire.RiskDiskDraining, st), warning, fmt.Sprintf("%s is being drained automatically: %s", name, d.Why),
+			r.problem(ofDisk(wire.ProblemDiskDraining, st), warning, fmt.Sprintf("%s is being drained automatically: %s", name, d.Why),
 				r.retireAdvice(d, "replace the disk when it is empty")+fmt.Sprintf("; to keep using it: ashlar disk undrain %d%s", d.ID, why))
 		}
 	case diskDrained:
@@ -134,20 +134,20 @@ func (r *builder) diskProblems(d *placement.Disk, st *wire.DiskStatus) {
 		if d.Why != "" {
 			text += ", because " + d.Why
 		}
-		r.problem(ofDisk(wire.RiskDiskDrained, st), warning, text, r.drainedAdvice(d, st))
+		r.problem(ofDisk(wire.ProblemDiskDrained, st), warning, text, r.drainedAdvice(d, st))
 	}
 	own := st.Damaged - min(st.Repaired, st.Damaged)
 	if lost := min(st.Inherited, own); lost > 0 { // no fault of this disk's
 		own -= lost
-		r.problem(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
+		r.problem(ofDisk(wire.ProblemBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
 			r.unreadableAdvice()+why)
 	}
 	if own > 0 && r.Disks[d.UUID].Restoring && r.v.Serves(d.ID) {
 		r.s.Redundant = false
-		r.problem(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d missing chunk files or damaged blocks", name, own),
+		r.problem(ofDisk(wire.ProblemDiskDamaged, st), degraded, fmt.Sprintf("%s has %d missing chunk files or damaged blocks", name, own),
 			"the files are restored automatically, unless repair is paused; stop no other node until `ashlar status --wait` returns"+why)
 	} else if own > 0 {
-		r.problem(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)
+		r.problem(ofDisk(wire.ProblemDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // layoutRisks are the problems that follow from the configuration of a cluster. Waiting does not end them.
-var layoutRisks = []string{wire.RiskPoolOneReplica, wire.RiskMastersShareRack}
+var layoutRisks = []string{wire.ProblemPoolOneReplica, wire.ProblemMastersShareRack}
 
 // domains reports data and metadata that the loss of one failure domain would endanger.
 func (r *builder) domains() {
@@ -53,7 +53,7 @@ func (r *builder) exposed(p *placement.Pool) {
 	} else {
 		next = "check that the disks have space for a third replica; " + next + "--replicas 3 --write-min 2"
 	}
-	r.problem(topic{kind: wire.RiskPoolExposed, subject: p.Name}, warning,
+	r.problem(topic{kind: wire.ProblemPoolExposed, subject: p.Name}, warning,
 		fmt.Sprintf("pool %s has only %s: while %s down, a disk failure can lose acknowledged writes", p.Name, what, domainsDown(p)),
 		fmt.Sprintf("%s; if you accept the risk, confirm that with %s", next, confirm))
 }
@@ -88,14 +88,14 @@ func (r *builder) oneReplica(p *placement.Pool, chosen bool) {
 	if nodes > 1 && !chosen {
 		severity, next = degraded, "if one replica is intended, confirm that with --replicas 1; "+next
 	}
-	r.problem(topic{kind: wire.RiskPoolOneReplica, subject: p.Name}, severity,
+	r.problem(topic{kind: wire.ProblemPoolOneReplica, subject: p.Name}, severity,
 		fmt.Sprintf("pool %s has only one replica: if a disk fails, the only copy of its data is lost", p.Name), next)
 }
 
 // domainDisk reports a pool that could survive the loss of a node, but is not set to.
 func (r *builder) domainDisk(p *placement.Pool) {
 	if r.v.UsableDomains(p, ashlar.DomainNode) >= int(p.Replicas) {
-		r.problem(topic{kind: wire.RiskPoolDomainDisk, subject: p.Name}, warning,
+		r.problem(topic{kind: wire.ProblemPoolDomainDisk, subject: p.Name}, warning,
 			fmt.Sprintf("pool %s may keep all replicas on one node, because its failure domain is disk", p.Name),
 			"to survive the loss of a node: ashlar pool set "+p.Name+" --domain node")
 	}
@@ -106,7 +106,7 @@ func (r *builder) domainDisk(p *placement.Pool) {
 func (r *builder) sharedDrives(p *placement.Pool, s placement.Sharing) {
 	r.sharedDomains(p, s)
 	if drives := r.v.SharedDrives(p); s.Groups == 0 && len(drives) > 0 && r.v.UsableDomains(p, p.Domain) < int(p.Replicas) {
-		r.problem(topic{kind: wire.RiskDomainShared, subject: p.Name}, warning,
+		r.problem(topic{kind: wire.ProblemDomainShared, subject: p.Name}, warning,
 			fmt.Sprintf("several disks of pool %s are in one failure domain (%s)", p.Name, strings.Join(drives, ", ")), r.whyStuck(p))
 	}
 }
@@ -130,7 +130,7 @@ func (r *builder) sharedDomains(p *placement.Pool, s placement.Sharing) {
 	if len(s.Domains) > most {
 		where += fmt.Sprintf(" and %d more", len(s.Domains)-most)
 	}
-	r.problem(topic{kind: wire.RiskDomainShared, subject: p.Name}, warning,
+	r.problem(topic{kind: wire.ProblemDomainShared, subject: p.Name}, warning,
 		fmt.Sprintf("%d placement groups of pool %s have several replicas in one failure domain (%s)", s.Groups, p.Name, where), next)
 }
 
@@ -176,7 +176,7 @@ func (r *builder) masterRacks(p *placement.Pool) {
 	}
 	for _, rack := range slices.Sorted(maps.Keys(inRack)) {
 		if names := inRack[rack]; rack != "" && len(names) > 1 && alive-len(names) <= voters/2 {
-			r.problem(topic{kind: wire.RiskMastersShareRack, subject: rack}, degraded,
+			r.problem(topic{kind: wire.ProblemMastersShareRack, subject: rack}, degraded,
 				fmt.Sprintf("masters %s are in rack %s: if the rack fails, the cluster stops and metadata may be lost", nodesShown(names), rack),
 				"run masters in at least three racks, so that a majority survives the loss of any one; "+
 					"if you do not need to survive the loss of a rack: ashlar pool set "+p.Name+" --domain node --force")

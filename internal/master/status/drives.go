@@ -11,7 +11,7 @@ import (
 )
 
 // replaceKinds are the problems that may end with the replacement of a drive.
-var replaceKinds = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskOffline, wire.RiskDiskDamaged, wire.RiskDiskDraining, wire.RiskDiskDrained}
+var replaceKinds = []string{wire.ProblemDiskFailed, wire.ProblemDiskStalled, wire.ProblemDiskOffline, wire.ProblemDiskDamaged, wire.ProblemDiskDraining, wire.ProblemDiskDrained}
 
 // drives adds the drives that the nodes have recorded to the disks, and reports failing drives. It
 // must run after diskList.
@@ -82,6 +82,6 @@ func (r *builder) smartProblem(d *wire.DiskStatus) {
 	case len(failing) < len(d.Drives):
 		next = "if the drive is part of a redundant array, replace it there; otherwise " + next
 	}
-	r.problem(ofDisk(wire.RiskDiskSMART, d), warning,
+	r.problem(ofDisk(wire.ProblemDiskSMART, d), warning,
 		fmt.Sprintf("SMART predicts the failure of drive %s under %s: %s", driveNames(failing), diskName(d), failing[0].SMARTDetail), next)
 }

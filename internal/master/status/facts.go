@@ -111,7 +111,7 @@ type RefusedDisk struct {
 
 // Master is a master's report about itself.
 type Master struct {
-	Problems []wire.Risk
+	Problems []wire.Problem
 	Stopped  string // why the master role has stopped, although its node responds
 	Rack     string // collected only if a pool relies on racks
 }

@@ -46,11 +46,11 @@ func (d *DamagedFiles) text() string {
 // damagedFiles reports the files with unreadable or ambiguous blocks.
 func (r *builder) damagedFiles() {
 	if !r.Unreadable.isEmpty() {
-		r.problem(topic{kind: wire.RiskBlocksLost}, degraded, "blocks with no intact replica cannot be read in "+r.Unreadable.text(),
+		r.problem(topic{kind: wire.ProblemBlocksLost}, degraded, "blocks with no intact replica cannot be read in "+r.Unreadable.text(),
 			r.unreadableAdvice())
 	}
 	if !r.Ambiguous.isEmpty() {
-		r.problem(topic{kind: wire.RiskBlocksAmbiguous}, warning, "a power loss or a salvage left blocks that may be partly written, outdated or damaged in "+r.Ambiguous.text(),
+		r.problem(topic{kind: wire.ProblemBlocksAmbiguous}, warning, "a power loss or a salvage left blocks that may be partly written, outdated or damaged in "+r.Ambiguous.text(),
 			"verify, restore or delete the files that `ashlar lost blocks` lists; to then end this warning: ashlar lost acknowledge --all")
 	}
 }

@@ -29,10 +29,10 @@ type tally struct {
 
 // groupNotes maps each bad state of a group to its problem.
 var groupNotes = []struct{ kind, state, severity, what string }{
-	{wire.RiskGroupsUnavailable, unavailable, unavailable, "have no reachable replica"},
-	{wire.RiskGroupsReadOnly, readOnly, unavailable, "accept no writes: they have fewer replicas than their pool's write-min"},
-	{wire.RiskGroupsOneCopy, atRisk, atRisk, "have one replica left"},
-	{wire.RiskGroupsDegraded, degraded, degraded, "are missing a replica"},
+	{wire.ProblemGroupsUnavailable, unavailable, unavailable, "have no reachable replica"},
+	{wire.ProblemGroupsReadOnly, readOnly, unavailable, "accept no writes: they have fewer replicas than their pool's write-min"},
+	{wire.ProblemGroupsOneCopy, atRisk, atRisk, "have one replica left"},
+	{wire.ProblemGroupsDegraded, degraded, degraded, "are missing a replica"},
 }
 
 // groupPage describes the groups of one page.
@@ -91,7 +91,7 @@ func (r *builder) groups() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(apart)) {
-		r.problem(ofNode(wire.RiskNodeUnreached, name), warning, fmt.Sprintf("node %s is up, but is unreachable from %s", name, nodesShown(apart[name])),
+		r.problem(ofNode(wire.ProblemNodeUnreached, name), warning, fmt.Sprintf("node %s is up, but is unreachable from %s", name, nodesShown(apart[name])),
 			"check the network, firewalls and MTU between these nodes; for details: ashlar why node "+name)
 	}
 	for _, n := range groupNotes {

@@ -69,24 +69,24 @@ func (r *builder) masters() {
 		}
 		explained := false
 		for _, p := range r.Masters[m.ID].Problems {
-			if _, isChunkserver := r.Chunkservers[r.v.NodeByName(m.Name)]; isChunkserver && p.Kind == wire.RiskNodeRoom {
+			if _, isChunkserver := r.Chunkservers[r.v.NodeByName(m.Name)]; isChunkserver && p.Kind == wire.ProblemNodeRoom {
 				continue // the list of nodes reports it
 			}
 			if p.Severity == unavailable {
 				p.Severity = atRisk // this leader serves
 			}
 			r.s.Problems = append(r.s.Problems, p)
-			explained = explained || p.Kind != wire.RiskMasterRepaired && p.Kind != wire.RiskNodeRoom
+			explained = explained || p.Kind != wire.ProblemMasterRepaired && p.Kind != wire.ProblemNodeRoom
 		}
 		if why := r.Masters[m.ID].Stopped; !up && why != "" {
-			r.problem(ofNode(wire.RiskMasterStopped, m.Name), warning, fmt.Sprintf("the master on node %s has stopped: %s", m.Name, why),
+			r.problem(ofNode(wire.ProblemMasterStopped, m.Name), warning, fmt.Sprintf("the master on node %s has stopped: %s", m.Name, why),
 				"the master retries automatically: free some space for its data directory, or repair the disk; "+
 					"on a new disk the master rebuilds itself from the other masters")
 		} else if !up && !explained {
-			r.problem(ofNode(wire.RiskMasterDown, m.Name), warning, fmt.Sprintf("master %s does not respond", m.Name),
+			r.problem(ofNode(wire.ProblemMasterDown, m.Name), warning, fmt.Sprintf("master %s does not respond", m.Name),
 				"start the node, or check its network")
 		} else if up && m.Stuck {
-			r.problem(ofNode(wire.RiskMasterStuck, m.Name), warning, fmt.Sprintf("master %s responds, but does not store new metadata changes", m.Name),
+			r.problem(ofNode(wire.ProblemMasterStuck, m.Name), warning, fmt.Sprintf("master %s responds, but does not store new metadata changes", m.Name),
 				"the master is receiving a full checkpoint, or the disk with its data directory hangs; check the node's kernel log for disk errors")
 		}
 		r.s.Masters = append(r.s.Masters, wire.MasterStatus{
@@ -95,14 +95,14 @@ func (r *builder) masters() {
 	}
 	switch {
 	case voters > 2 && alive == voters/2+1:
-		r.problem(topic{kind: wire.RiskMastersNoSpare}, atRisk, fmt.Sprintf("%d of %d masters are up: one more failure stops the cluster", alive, voters), "start the other masters")
+		r.problem(topic{kind: wire.ProblemMastersNoSpare}, atRisk, fmt.Sprintf("%d of %d masters are up: one more failure stops the cluster", alive, voters), "start the other masters")
 	case voters == 1:
-		r.problem(topic{kind: wire.RiskMastersCount}, warning, "there is only one master: if it fails, the cluster stops", r.addMastersAdvice("add two more masters", 2))
+		r.problem(topic{kind: wire.ProblemMastersCount}, warning, "there is only one master: if it fails, the cluster stops", r.addMastersAdvice("add two more masters", 2))
 	case voters%2 == 0:
 		next := r.addMastersAdvice("add a master to get an odd number", 1)
 		if voters > config.MastersMax {
 			next = fmt.Sprintf("at most %d are supported, so remove one: ashlar node remove NAME --role master", config.MastersMax)
 		}
-		r.problem(topic{kind: wire.RiskMastersCount}, warning, fmt.Sprintf("there are %d masters, which tolerate no more failures than %d would", voters, voters-1), next)
+		r.problem(topic{kind: wire.ProblemMastersCount}, warning, fmt.Sprintf("there are %d masters, which tolerate no more failures than %d would", voters, voters-1), next)
 	}
 }

@@ -67,7 +67,7 @@ func (r *builder) nodes() {
 			st.State, st.Silent = nodeDown, time.Duration(r.Now-n.Since).Seconds()
 		}
 		if !n.Up && len(r.Refused[n.Name]) == 0 { // otherwise the node runs, and its disks are the problem
-			r.problem(ofNode(wire.RiskNodeDown, n.Name), warning, fmt.Sprintf("node %s has been down for %s", n.Name, r.ago(n.Since)),
+			r.problem(ofNode(wire.ProblemNodeDown, n.Name), warning, fmt.Sprintf("node %s has been down for %s", n.Name, r.ago(n.Since)),
 				fmt.Sprintf("%s; %s; for details: ashlar why node %s", r.downAdvice(n.Name), r.repairOutlook(n), n.Name))
 		}
 		r.s.Nodes = append(r.s.Nodes, st)
@@ -79,12 +79,12 @@ func (r *builder) nodes() {
 const dataDirLow = 512 << 20
 
 // DataDirProblems reports a node whose data directory is almost full.
-func DataDirProblems(node string, total, free uint64) []wire.Risk {
+func DataDirProblems(node string, total, free uint64) []wire.Problem {
 	if free >= min(dataDirLow, total/10) {
 		return nil
 	}
-	return []wire.Risk{{
-		Kind: wire.RiskNodeRoom, Subject: node, Node: node, Severity: warning,
+	return []wire.Problem{{
+		Kind: wire.ProblemNodeRoom, Subject: node, Node: node, Severity: warning,
 		What: fmt.Sprintf("node %s has only %d MiB free for its data directory", node, free>>20),
 		Next: "free some space on that file system: a master stops when its data directory is full, and all masters need about the same space",
 	}}
@@ -99,7 +99,7 @@ func (r *builder) unresponsiveNode(n *placement.Node, why string) {
 		h := r.Chunkservers[n.ID]
 		r.s.Redundant = r.s.Redundant && !h.Disconnected && !h.NeverRenewed
 	}
-	r.problem(ofNode(wire.RiskNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its replicas may be unreachable", n.Name, why),
+	r.problem(ofNode(wire.ProblemNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its replicas may be unreachable", n.Name, why),
 		fmt.Sprintf("the node is marked down if it does not report for %s", r.Dead))
 }
 

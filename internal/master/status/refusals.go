@@ -20,10 +20,10 @@ func (r *builder) isRefused(id ashlar.DiskID) bool {
 func (r *builder) refusals() {
 	for _, node := range slices.Sorted(maps.Keys(r.Refused)) {
 		for _, d := range r.Refused[node] {
-			t, name := topic{wire.RiskDiskRefused, node + ":" + d.Path, node}, fmt.Sprintf("the disk %s on %s", d.Path, node)
+			t, name := topic{wire.ProblemDiskRefused, node + ":" + d.Path, node}, fmt.Sprintf("the disk %s on %s", d.Path, node)
 			if known := r.v.DiskOf(d.UUID); known != nil {
 				st := &wire.DiskStatus{ID: uint32(known.ID), Path: d.Path, Node: node}
-				t, name = ofDisk(wire.RiskDiskRefused, st), diskName(st)
+				t, name = ofDisk(wire.ProblemDiskRefused, st), diskName(st)
 			}
 			r.problem(t, warning, fmt.Sprintf("the masters refuse %s: %s", name, d.Cause), d.Next)
 		}

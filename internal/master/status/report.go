@@ -47,7 +47,7 @@ type builder struct {
 func newReport(f *Facts) *builder {
 	r := &builder{Facts: f, v: f.Placement, progress: map[Replica]wire.SyncProgress{}, s: &wire.Status{
 		Cluster: f.Cluster.String(), History: uint32(f.History), Leader: f.Leader,
-		Term: f.Term, Committed: f.Raft.Commit, Redundant: true, Problems: []wire.Risk{},
+		Term: f.Term, Committed: f.Raft.Commit, Redundant: true, Problems: []wire.Problem{},
 	}}
 	if f.Tiers != nil {
 		r.rebuilds = f.Tiers.Rebuilds()
@@ -126,7 +126,7 @@ func ofNode(kind, name string) topic { return topic{kind, name, name} }
 func ofDisk(kind string, d *wire.DiskStatus) topic { return topic{kind, fmt.Sprint(d.ID), d.Node} }
 
 func (r *builder) problem(t topic, severity, what, next string) {
-	r.s.Problems = append(r.s.Problems, wire.Risk{Severity: severity, What: what, Next: next, Kind: t.kind, Subject: t.subject, Node: t.node})
+	r.s.Problems = append(r.s.Problems, wire.Problem{Severity: severity, What: what, Next: next, Kind: t.kind, Subject: t.subject, Node: t.node})
 }
 
 func (r *builder) pools() {
@@ -137,22 +137,22 @@ func (r *builder) pools() {
 	for _, p := range r.v.Pools {
 		n := groups[p.ID]
 		if n == 0 && len(r.v.Disks) > 0 {
-			r.problem(topic{kind: wire.RiskPoolEmpty, subject: p.Name}, warning, fmt.Sprintf("pool %s has no placement groups yet", p.Name), "add disks that have the pool's labels, on enough nodes for its replicas")
+			r.problem(topic{kind: wire.ProblemPoolEmpty, subject: p.Name}, warning, fmt.Sprintf("pool %s has no placement groups yet", p.Name), "add disks that have the pool's labels, on enough nodes for its replicas")
 		}
 		r.s.Pools = append(r.s.Pools, wire.PoolStatus{
 			ID: p.ID, Name: p.Name, Replicas: int(p.Replicas), WriteMin: int(p.WriteMin),
 			Domain: p.Domain.String(), Labels: p.Labels, Groups: n, Repair: r.rules(p),
 		})
 		if p.Paused {
-			r.problem(topic{kind: wire.RiskRepairPaused, subject: p.Name}, warning, fmt.Sprintf("repair of pool %s is paused: missing replicas are not recreated", p.Name), "to continue the repair: ashlar repair resume "+p.Name)
+			r.problem(topic{kind: wire.ProblemRepairPaused, subject: p.Name}, warning, fmt.Sprintf("repair of pool %s is paused: missing replicas are not recreated", p.Name), "to continue the repair: ashlar repair resume "+p.Name)
 		}
 	}
 }
 
 // finish sorts the problems, worst first, and sums them up.
 func (r *builder) finish() {
-	rank := func(p wire.Risk) int { return slices.Index(severities, p.Severity) }
-	slices.SortStableFunc(r.s.Problems, func(a, b wire.Risk) int {
+	rank := func(p wire.Problem) int { return slices.Index(severities, p.Severity) }
+	slices.SortStableFunc(r.s.Problems, func(a, b wire.Problem) int {
 		if d := rank(a) - rank(b); d != 0 {
 			return d
 		}
@@ -161,7 +161,7 @@ func (r *builder) finish() {
 		}
 		return 1
 	})
-	r.s.Settled = r.s.Redundant && !slices.ContainsFunc(r.s.Problems, func(p wire.Risk) bool {
+	r.s.Settled = r.s.Redundant && !slices.ContainsFunc(r.s.Problems, func(p wire.Problem) bool {
 		return p.Severity != warning && !slices.Contains(layoutRisks, p.Kind)
 	})
 	r.s.Health = healthy
@@ -174,7 +174,7 @@ func (r *builder) sessions() {
 	for _, s := range r.Sessions {
 		r.s.Sessions = append(r.s.Sessions, s.SessionState)
 		if s.Fencing {
-			r.problem(topic{kind: wire.RiskClientLost, subject: s.Name}, warning, fmt.Sprintf("the session of client %s has ended and is being fenced", s.Name),
+			r.problem(topic{kind: wire.ProblemClientLost, subject: s.Name}, warning, fmt.Sprintf("the session of client %s has ended and is being fenced", s.Name),
 				"no action is needed: if the client still runs, it reconnects with a new session")
 		}
 	}
@@ -188,7 +188,7 @@ func (r *builder) releases() {
 
 func (r *builder) tasks() {
 	for _, t := range r.FailingTasks {
-		r.problem(topic{kind: wire.RiskTaskFailing, subject: t.Name}, warning,
+		r.problem(topic{kind: wire.ProblemTaskFailing, subject: t.Name}, warning,
 			fmt.Sprintf("the leader has been unable to %s for %s: %s", t.Name, t.Last.Sub(t.Since).Round(time.Second), OneLine(t.Err)),
 			fmt.Sprintf("the leader retries automatically; resolve any other problem first, then check the log of node %s and restart that node", r.Leader))
 	}
@@ -200,15 +200,15 @@ func (r *builder) metadataBackup() {
 		return
 	}
 	if s.Error != "" {
-		r.problem(topic{kind: wire.RiskBackupFailed}, warning, "the last metadata backup failed: "+s.Error,
+		r.problem(topic{kind: wire.ProblemBackupFailed}, warning, "the last metadata backup failed: "+s.Error,
 			"free some space, or repair the disk or directory, and then run `ashlar metadata backup`")
 	}
 	if a := s.Archive; a != nil && a.State == report.ArchiveGap && s.Last != "" {
-		r.problem(topic{kind: wire.RiskArchiveGap}, warning, "the archive of the metadata log has a gap: "+a.Error,
+		r.problem(topic{kind: wire.ProblemArchiveGap}, warning, "the archive of the metadata log has a gap: "+a.Error,
 			"free some space or repair the disks if they cannot be written, and then run `ashlar metadata backup`")
 	}
 	if s.CleanupHeld {
-		r.problem(topic{kind: wire.RiskCleanupHeld}, warning, "no space is freed, because cleanup is held after an inexact metadata restore",
+		r.problem(topic{kind: wire.ProblemCleanupHeld}, warning, "no space is freed, because cleanup is held after an inexact metadata restore",
 			"check the files that `ashlar metadata changes` lists, and then run `ashlar metadata release-cleanup --force`")
 	}
 	if r.BackupOverdue {
@@ -216,6 +216,6 @@ func (r *builder) metadataBackup() {
 		if s.Last != "" {
 			newest = "the newest backup of the metadata is from " + s.LastTime.Format(time.DateTime) + " UTC"
 		}
-		r.problem(topic{kind: wire.RiskBackupOverdue}, warning, "a metadata backup is overdue: "+newest, "to see why, run `ashlar metadata backup`")
+		r.problem(topic{kind: wire.ProblemBackupOverdue}, warning, "a metadata backup is overdue: "+newest, "to see why, run `ashlar metadata backup`")
 	}
 }

@@ -42,7 +42,7 @@ func (r *builder) scrubs() {
 	if s.Paused {
 		next = "the automatic scrub is paused; to continue it: ashlar scrub resume"
 	}
-	r.problem(topic{kind: wire.RiskScrubOverdue}, warning, "the scrub of "+what+" is overdue: bit rot may go unnoticed",
+	r.problem(topic{kind: wire.ProblemScrubOverdue}, warning, "the scrub of "+what+" is overdue: bit rot may go unnoticed",
 		next+"; to scrub now at full speed: "+scrub)
 }
 

@@ -27,7 +27,7 @@ func (r *builder) slowness() {
 		case f.Peer == "":
 			r.slowNode(f)
 		default:
-			r.problem(topic{kind: wire.RiskLinkSlow, subject: f.Node + "," + f.Peer}, warning,
+			r.problem(topic{kind: wire.ProblemLinkSlow, subject: f.Node + "," + f.Peer}, warning,
 				withFigures(fmt.Sprintf("the network link between nodes %s and %s is slow", f.Node, f.Peer), f),
 				"writes to data with replicas on both nodes wait for this link; check the switches and routes between the two nodes")
 		}
@@ -50,7 +50,7 @@ func (r *builder) slowDisk(f latency.Finding) {
 	node := r.v.Nodes[d.Node].Name
 	next := "reads avoid the disk where possible, but writes still wait for it; check its SMART data and the kernel log; " +
 		r.retireAdvice(d, drainAdvice(r.v.Draining(d.ID), true, "disk", fmt.Sprint(d.ID)))
-	r.problem(topic{wire.RiskDiskSlow, fmt.Sprint(d.ID), node}, warning, withFigures(fmt.Sprintf("disk %d (%s on %s) is slow", d.ID, d.Path, node), f), next)
+	r.problem(topic{wire.ProblemDiskSlow, fmt.Sprint(d.ID), node}, warning, withFigures(fmt.Sprintf("disk %d (%s on %s) is slow", d.ID, d.Path, node), f), next)
 }
 
 // slowNode reports a node with a slow link, unless it has no replica and does not lead the masters.
@@ -68,7 +68,7 @@ func (r *builder) slowNode(f latency.Finding) {
 		next = "reads avoid the node where possible, but writes still wait for it; " + next + "; " +
 			drainAdvice(n.Drain, r.v.MayDrainNode(n.ID) && r.canEmptyDisks(n), "node", n.Name)
 	}
-	r.problem(ofNode(wire.RiskLinkSlow, f.Node), warning, withFigures(fmt.Sprintf("node %s has a slow network link", f.Node), f), next)
+	r.problem(ofNode(wire.ProblemLinkSlow, f.Node), warning, withFigures(fmt.Sprintf("node %s has a slow network link", f.Node), f), next)
 }
 
 // drainAdvice says how to take a slow disk or node out of the write path.

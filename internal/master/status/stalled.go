@@ -28,7 +28,7 @@ func (r *builder) stalledGroups() {
 	if count == 0 {
 		return
 	}
-	r.problem(topic{kind: wire.RiskGroupsStalled}, unavailable,
+	r.problem(topic{kind: wire.ProblemGroupsStalled}, unavailable,
 		fmt.Sprintf("%d of %d placement groups serve no requests, although their primaries are up; pg %d has waited for %s: %s",
 			count, len(r.v.Groups), longest.Group, time.Duration(longest.Seconds)*time.Second, longest.Cause),
 		fmt.Sprintf("the primary retries automatically; resolve any other problem first, then check the log of node %s and restart that node", node))

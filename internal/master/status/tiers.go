@@ -28,21 +28,21 @@ func (r *builder) tiers() {
 		if h.PausedGroups > 0 && (h.Pause != wire.TierGroupDegraded || !groupsRedundant && h.BacklogBytes > 0) {
 			r.tierPaused(&h)
 		} else if len(h.Awaited) > 0 {
-			r.problem(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
+			r.problem(topic{kind: wire.ProblemTierPaused, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("the removal of the cold tier of pool %s is waiting for %s, which may still have shards", h.Pool.Name, r.absentNames(h.Awaited)),
 				fmt.Sprintf("bring the disks back, or remove each disk that is permanently lost, as in: ashlar disk remove %d --force", h.Awaited[0]))
 		} else if h.AwaitsForget {
-			r.problem(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
+			r.problem(topic{kind: wire.ProblemTierPaused, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("the removal of the cold tier of pool %s is waiting, because the tier has shards of lost placement groups", h.Pool.Name),
 				"`ashlar inspect rebuild` can recover data from these shards; to delete them, run `ashlar lost forget` with --force for each loss that `ashlar lost history` lists")
 		}
 		if n := len(h.Retaining); n > 0 {
-			r.problem(topic{kind: wire.RiskTierRetaining, subject: h.Pool.Name}, warning,
+			r.problem(topic{kind: wire.ProblemTierRetaining, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("%d placement groups of pool %s free no space in the cold tier, because an offline replica may need their stripes", n, h.Pool.Name),
 				fmt.Sprintf("the space is freed when their replicas are in sync again, or have been replaced; for an example: ashlar why pg %d", h.Retaining[0]))
 		}
 		if h.State == "unconfigured" {
-			r.problem(topic{kind: wire.RiskTierUnconfigured, subject: h.Pool.Name}, warning,
+			r.problem(topic{kind: wire.ProblemTierUnconfigured, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("pool %s has shards, but no settings for its cold tier: no new data is encoded", h.Pool.Name),
 				fmt.Sprintf("to continue encoding, add your earlier labels and other settings to: ashlar tier set %[1]s --code %s; to return the data to the replicas: ashlar tier off %[1]s", h.Pool.Name, h.Code))
 		}
@@ -60,24 +60,24 @@ func (r *builder) shardSets(h *tiering.Health) {
 		return fmt.Sprintf("%d of %d shard sets of pool %s", t.Sets, all, h.Pool.Name)
 	}
 	if h.Unavailable.Sets > 0 {
-		add(wire.RiskShardsUnavailable, unavailable, some(h.Unavailable)+" have too few reachable shards: their data cannot be read", r.unavailableShardsAdvice(h.Unavailable.Absent))
+		add(wire.ProblemShardsUnavailable, unavailable, some(h.Unavailable)+" have too few reachable shards: their data cannot be read", r.unavailableShardsAdvice(h.Unavailable.Absent))
 	}
 	if h.Degraded.Sets > 0 {
 		severity, what := degraded, some(h.Degraded)+" are missing shards"
 		if h.LastShards > 0 {
 			severity, what = atRisk, fmt.Sprintf("%s, and %d of them have none to spare", what, h.LastShards)
 		}
-		add(wire.RiskShardsDegraded, severity, what, r.rebuildAdvice(h, h.Degraded))
+		add(wire.ProblemShardsDegraded, severity, what, r.rebuildAdvice(h, h.Degraded))
 	}
 	if h.Unsafe.Sets > 0 {
-		add(wire.RiskShardsMisplaced, degraded, fmt.Sprintf("%s have too many shards on one drive or in one %v", some(h.Unsafe), h.Pool.Domain), r.rebuildAdvice(h, h.Unsafe))
+		add(wire.ProblemShardsMisplaced, degraded, fmt.Sprintf("%s have too many shards on one drive or in one %v", some(h.Unsafe), h.Pool.Domain), r.rebuildAdvice(h, h.Unsafe))
 	}
 	if h.Blocked > 0 || h.TooFewShards > 0 {
 		what := fmt.Sprintf("%d stripes of pool %s cannot be rebuilt", h.Blocked, h.Pool.Name)
 		if h.Blocked == 0 {
 			what = "some stripes in " + some(tiering.Trouble{Sets: h.TooFewShards}) + " may be unreadable"
 		}
-		add(wire.RiskShardsBlocked, atRisk, what+", because too few of their shards are reachable and intact",
+		add(wire.ProblemShardsBlocked, atRisk, what+", because too few of their shards are reachable and intact",
 			"bring back every node and disk that is out of service, and erase none of them; if they are permanently lost, remove them with --force, and see `ashlar lost blocks`")
 	}
 }
@@ -149,7 +149,7 @@ func (r *builder) tierPaused(h *tiering.Health) {
 		space := report.Capacity{Free: c.ReplicaFree, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
 		what += fmt.Sprintf("; new data stays on the replicas, which have %s free (%s)", config.FormatSize(space.Free), space.Outlook())
 	}
-	r.problem(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning, what, r.pauseAdvice(h))
+	r.problem(topic{kind: wire.ProblemTierPaused, subject: h.Pool.Name}, warning, what, r.pauseAdvice(h))
 }
 
 func (r *builder) pauseAdvice(h *tiering.Health) string {

@@ -9,7 +9,7 @@ import (
 // trust reports credentials that should no longer be valid.
 func (r *builder) trust() {
 	if r.SecretAccepted {
-		r.problem(topic{kind: wire.RiskSecretAccepted}, warning, "the cluster secret still gives full access, also to removed nodes and former administrators",
+		r.problem(topic{kind: wire.ProblemSecretAccepted}, warning, "the cluster secret still gives full access, also to removed nodes and former administrators",
 			"give a key to each client that uses the secret, then run `ashlar trust retire-secret`")
 	}
 	if s := r.Rotation; s != nil && s.Settled && len(s.Pending) > 0 {
@@ -17,6 +17,6 @@ func (r *builder) trust() {
 		if more := len(s.Pending) + int(s.Omitted) - 1; more > 0 {
 			what += fmt.Sprintf(" and %d more", more)
 		}
-		r.problem(topic{kind: wire.RiskRotationPending}, warning, what, "run `ashlar trust rotate`, which lists what it waits for")
+		r.problem(topic{kind: wire.ProblemRotationPending}, warning, what, "run `ashlar trust rotate`, which lists what it waits for")
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/bucket"
-	"github.com/ashlarfs/ashlar/internal/master/meta/tenant"
+	"github.com/ashlarfs/ashlar/internal/master/meta/nfsclient"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -32,8 +32,8 @@ var migrations = []migration{
 	{"rebuild the index of large S3 directories", key.VolumePartition, key.KindSummarized, bucket.RebuildSummaries},
 	// A leader before 0.6.0 granted locks without deleting these records, so they prove nothing (L-6).
 	{"delete the records of expired locks", key.VolumePartition, key.KindExpiredLock, deleteRecord},
-	{"delete stale records of expired NFS leases", 0, key.KindLeaseExpiry, tenant.DropStaleExpiry},
-	{"delete stale NFS delegations", key.VolumePartition, key.KindDelegations, tenant.DropStaleDelegations},
+	{"delete stale records of expired NFS leases", 0, key.KindLeaseExpiry, nfsclient.DropStaleExpiry},
+	{"delete stale NFS delegations", key.VolumePartition, key.KindDelegations, nfsclient.DropStaleDelegations},
 	{"delete the obsolete record lock-terms", 0, key.KindLockTerms, deleteRecord},
 	{"delete the obsolete record summary-terms", 0, key.KindSummaryTerms, deleteRecord},
 	{"delete the obsolete record delegating", 0, key.KindDelegating, deleteRecord},

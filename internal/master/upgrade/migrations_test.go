@@ -9,7 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
-	"github.com/ashlarfs/ashlar/internal/master/meta/tenant"
+	"github.com/ashlarfs/ashlar/internal/master/meta/nfsclient"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -90,15 +90,15 @@ func TestMigrationDeletesExpiredLocksInBatches(t *testing.T) {
 
 func TestMigrationDeletesOnlyStaleLapses(t *testing.T) {
 	tx := new(metatest.Mem)
-	table := tenant.Table{Tx: tx}
-	var valid []wire.Lapse
+	table := nfsclient.Table{Tx: tx}
+	var valid []wire.NFSExpiry
 	for n := range 2 * batchRecords {
-		x, err := table.Take(1, &wire.TakeTenant{Name: string(rune('a' + n)), Label: "client"})
+		x, err := table.Take(1, &wire.TakeNFSClient{Name: string(rune('a' + n)), Label: "client"})
 		must(t, err)
-		switch turn := x.Turn; n % 3 {
+		switch turn := x.ClientEpoch; n % 3 {
 		case 0:
 			must(t, table.ExpireLease(turn, 5))
-			valid = append(valid, wire.Lapse{Turn: turn, Since: 5})
+			valid = append(valid, wire.NFSExpiry{ClientEpoch: turn, Since: 5})
 		case 1: // another gateway has taken it since
 			turn.Number--
 			must(t, table.ExpireLease(turn, 5))
@@ -115,13 +115,13 @@ func TestMigrationDeletesOnlyStaleLapses(t *testing.T) {
 
 func TestMigrationDeletesOnlyDelegationsWithoutANote(t *testing.T) {
 	tx := new(metatest.Mem)
-	table, ino := tenant.Table{Tx: tx}, inode(7)
-	note := wire.Note{Key: 4, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}
+	table, ino := nfsclient.Table{Tx: tx}, inode(7)
+	note := wire.NFSEntry{Key: 4, Access: wire.ShareDelegation, Value: binary.LittleEndian.AppendUint64([]byte{4}, uint64(ino))}
 	must(t, table.Delegate(1, note))
 	must(t, table.Delegate(2, note))
 	tx.Delete(key.NFSEntry(1, note.Key))
 	migrate(t, tx)
-	if got, err := table.Delegations(ino); err != nil || !slices.Equal(got, []wire.Delegation{{Tenant: 2, Key: note.Key}}) {
+	if got, err := table.Delegations(ino); err != nil || !slices.Equal(got, []wire.Delegation{{NFSClient: 2, Key: note.Key}}) {
 		t.Errorf("got %v, %v", got, err)
 	}
 }

@@ -144,7 +144,7 @@ func Check(tx key.Tx, name string, b wire.Build) error {
 }
 
 // Status describes the progress of an upgrade, and its problems.
-func Status(active wire.Capability, nodes []Node) (s *report.UpgradeStatus, problems []wire.Risk) {
+func Status(active wire.Capability, nodes []Node) (s *report.UpgradeStatus, problems []wire.Problem) {
 	s = &report.UpgradeStatus{Finished: active >= wire.LatestCapability, Releases: map[string]string{}, Outdated: []string{}}
 	for _, n := range nodes {
 		s.Releases[n.Name] = n.Release()
@@ -152,16 +152,16 @@ func Status(active wire.Capability, nodes []Node) (s *report.UpgradeStatus, prob
 			s.Outdated = append(s.Outdated, n.Name)
 		}
 		if n.Known && n.Build.Capability < active {
-			problems = append(problems, wire.Risk{
-				Kind: wire.RiskNodeOutdated, Severity: "warning", Subject: n.Name, Node: n.Name,
+			problems = append(problems, wire.Problem{
+				Kind: wire.ProblemNodeOutdated, Severity: "warning", Subject: n.Name, Node: n.Name,
 				What: fmt.Sprintf("node %s is refused, because the cluster requires %s and the node's release is %v", n.Name, active.Since(), n.Build),
 				Next: "upgrade the node, and restart it",
 			})
 		}
 	}
 	if !s.Finished && len(s.Outdated) == 0 {
-		problems = append(problems, wire.Risk{
-			Kind: wire.RiskUpgradeUnfinished, Severity: "warning",
+		problems = append(problems, wire.Problem{
+			Kind: wire.ProblemUpgradeUnfinished, Severity: "warning",
 			What: "all nodes are upgraded, but some features and protections of the new release are still off",
 			Next: "run `ashlar upgrade finish`",
 		})

@@ -19,7 +19,7 @@ type Table struct {
 }
 
 type want struct {
-	turn wire.Turn
+	turn wire.ClientEpoch
 	host ashlar.SessionID
 	over chan struct{} // buffered 1
 }
@@ -34,12 +34,12 @@ func (t *Table) Await(ctx context.Context, by ashlar.SessionID, find func() (wir
 		if err != nil {
 			return nil, err
 		}
-		x := reply.(*wire.Tenant)
-		if x.Host == 0 || x.Host == by {
+		x := reply.(*wire.NFSClient)
+		if x.Gateway == 0 || x.Gateway == by {
 			return x, nil
 		}
-		if w == nil || w.turn != x.Turn {
-			w = t.replace(w, &want{x.Turn, x.Host, make(chan struct{}, 1)})
+		if w == nil || w.turn != x.ClientEpoch {
+			w = t.replace(w, &want{x.ClientEpoch, x.Gateway, make(chan struct{}, 1)})
 			continue // it may have been left before that
 		}
 		select {
@@ -80,10 +80,10 @@ func (t *Table) Left(host, tenant ashlar.SessionID) {
 }
 
 // Watch returns which NFS clients of a host are wanted, when it does not know of some or ctx ends.
-func (t *Table) Watch(ctx context.Context, host ashlar.SessionID, known []wire.Turn) *wire.Wanted {
+func (t *Table) Watch(ctx context.Context, host ashlar.SessionID, known []wire.ClientEpoch) *wire.Wanted {
 	for {
 		r, news := t.of(host)
-		if slices.ContainsFunc(r.Turns, func(x wire.Turn) bool { return !slices.Contains(known, x) }) {
+		if slices.ContainsFunc(r.Clients, func(x wire.ClientEpoch) bool { return !slices.Contains(known, x) }) {
 			return r
 		}
 		select {
@@ -99,8 +99,8 @@ func (t *Table) of(host ashlar.SessionID) (*wire.Wanted, <-chan struct{}) {
 	defer t.mu.Unlock()
 	r := new(wire.Wanted)
 	for _, w := range t.wants {
-		if w.host == host && len(r.Turns) < wire.TenantsMax {
-			r.Turns = append(r.Turns, w.turn)
+		if w.host == host && len(r.Clients) < wire.NFSClientsMax {
+			r.Clients = append(r.Clients, w.turn)
 		}
 	}
 	if t.news == nil {

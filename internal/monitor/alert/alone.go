@@ -103,13 +103,13 @@ func (s *Service) standAlone(ctx context.Context, answers bool, err error) {
 			p.What, p.Next = fmt.Sprintf("this node is the leader, but cannot evaluate alerts: %v", err), "check the node's log and run: ashlar status"
 		}
 		p.What = fmt.Sprintf("%s reports: %s", s.node.Name, p.What)
-		look.Problems = []wire.Risk{p}
+		look.Problems = []wire.Problem{p}
 	}
 	left := maps.Clone(d.Left)
 	if s.decide(d, look); answers {
 		d.Left = left // the leader counts
 	}
-	a := d.find(wire.RiskNoLeader)
+	a := d.find(wire.ProblemNoLeader)
 	s.mu.Lock()
 	s.speaks = wire.AlertDelivery{UnderWay: a.live(), Done: a.live() && len(a.Told) > 0}
 	s.mu.Unlock()
@@ -127,12 +127,12 @@ func (s *Service) standAlone(ctx context.Context, answers bool, err error) {
 // yields reports whether another node announces that there is no leader. That is a node that has already done so, or
 // the first by name of the relays that are about to.
 func (s *Service) yields(ctx context.Context) bool {
-	if s.knows(wire.RiskNoLeader).Done {
+	if s.knows(wire.ProblemNoLeader).Done {
 		return false
 	}
 	others := s.others(s.alone)
 	relay := len(others) < len(s.alone.Relays)
-	return slices.ContainsFunc(canvass(ctx, s.node.Cluster, others, wire.RiskNoLeader), func(a answer) bool {
+	return slices.ContainsFunc(canvass(ctx, s.node.Cluster, others, wire.ProblemNoLeader), func(a answer) bool {
 		return a.err == nil && (a.Done || a.UnderWay && (!relay || a.Name < s.node.Name))
 	})
 }

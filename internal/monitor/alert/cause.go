@@ -26,9 +26,9 @@ func (l level) String() string {
 }
 
 // urgent are the kinds that are critical although they put no replica at risk.
-var urgent = []string{wire.RiskDiskFailed, wire.RiskDiskSMART, wire.RiskBlocksLost, wire.RiskAddressHomeless, wire.RiskGatewaysNone}
+var urgent = []string{wire.ProblemDiskFailed, wire.ProblemDiskSMART, wire.ProblemBlocksLost, wire.ProblemAddressHomeless, wire.ProblemGatewaysNone}
 
-func levelOf(p wire.Risk) level {
+func levelOf(p wire.Problem) level {
 	switch {
 	case p.Severity == "unavailable":
 		return unavailable
@@ -40,21 +40,21 @@ func levelOf(p wire.Risk) level {
 
 // The kinds of a family are ways to see one thing, the most telling first.
 var (
-	nodeAway = []string{wire.RiskNodeDown, wire.RiskMasterDown, wire.RiskNodeSilent, wire.RiskGatewaySilent}
-	diskAway = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskRefused, wire.RiskDiskOffline}
-	copies   = []string{wire.RiskGroupsUnavailable, wire.RiskGroupsStalled, wire.RiskGroupsReadOnly, wire.RiskGroupsOneCopy, wire.RiskGroupsDegraded}
-	shards   = []string{wire.RiskShardsUnavailable, wire.RiskShardsBlocked, wire.RiskShardsDegraded}
+	nodeAway = []string{wire.ProblemNodeDown, wire.ProblemMasterDown, wire.ProblemNodeSilent, wire.ProblemGatewaySilent}
+	diskAway = []string{wire.ProblemDiskFailed, wire.ProblemDiskStalled, wire.ProblemDiskRefused, wire.ProblemDiskOffline}
+	copies   = []string{wire.ProblemGroupsUnavailable, wire.ProblemGroupsStalled, wire.ProblemGroupsReadOnly, wire.ProblemGroupsOneCopy, wire.ProblemGroupsDegraded}
+	shards   = []string{wire.ProblemShardsUnavailable, wire.ProblemShardsBlocked, wire.ProblemShardsDegraded}
 	families = map[string][]string{"node": nodeAway, "disk": diskAway, "groups": copies, "shards": shards}
 )
 
 // unreadable reports whether a problem says that data is unavailable or lost, or may be.
-func unreadable(p wire.Risk) bool {
-	return levelOf(p) == unavailable || p.Kind == wire.RiskShardsBlocked || p.Kind == wire.RiskBlocksLost || p.Kind == wire.RiskBlocksAmbiguous
+func unreadable(p wire.Problem) bool {
+	return levelOf(p) == unavailable || p.Kind == wire.ProblemShardsBlocked || p.Kind == wire.ProblemBlocksLost || p.Kind == wire.ProblemBlocksAmbiguous
 }
 
 // unserved reports whether a problem keeps clients from their data. The silence of a node or of a cause does not cover it.
-func unserved(p wire.Risk) bool {
-	return unreadable(p) || p.Kind == wire.RiskGatewaysNone || p.Kind == wire.RiskAddressHomeless
+func unserved(p wire.Problem) bool {
+	return unreadable(p) || p.Kind == wire.ProblemGatewaysNone || p.Kind == wire.ProblemAddressHomeless
 }
 
 // familyOf returns the family of a kind, which may be the kind alone, and its place there.
@@ -69,18 +69,18 @@ func familyOf(kind string) (name string, place int) {
 
 // causes has, for each family that follows from something else, the families that it follows from.
 var causes = map[string][]string{
-	"groups":                 {"node", "disk", wire.RiskNodeUnreached},
-	"shards":                 {"node", "disk"},
-	wire.RiskTierPaused:      {"node", "disk", "groups", "shards"},
-	wire.RiskTierRetaining:   {"node", "disk", "groups"},
-	wire.RiskMastersNoSpare:  {"node", wire.RiskMasterStopped, wire.RiskMasterStuck, wire.RiskMasterDamaged, wire.RiskMasterWaiting},
-	wire.RiskGatewaysNoSpare: {"node"},
-	wire.RiskGatewaysNone:    {"node"},
-	wire.RiskAddressHomeless: {"node", wire.RiskGatewayCheck},
+	"groups":                    {"node", "disk", wire.ProblemNodeUnreached},
+	"shards":                    {"node", "disk"},
+	wire.ProblemTierPaused:      {"node", "disk", "groups", "shards"},
+	wire.ProblemTierRetaining:   {"node", "disk", "groups"},
+	wire.ProblemMastersNoSpare:  {"node", wire.ProblemMasterStopped, wire.ProblemMasterStuck, wire.ProblemMasterDamaged, wire.ProblemMasterWaiting},
+	wire.ProblemGatewaysNoSpare: {"node"},
+	wire.ProblemGatewaysNone:    {"node"},
+	wire.ProblemAddressHomeless: {"node", wire.ProblemGatewayCheck},
 }
 
 // indirect are the effects that last as long as redundancy is missing. If they last longer, they have another cause.
-var indirect = []string{wire.RiskTierPaused, wire.RiskTierRetaining}
+var indirect = []string{wire.ProblemTierPaused, wire.ProblemTierRetaining}
 
 // causeLag is how much later than its effects a cause may be seen: primaries miss a node before the leader does.
 const causeLag = 30 * time.Second
@@ -96,11 +96,11 @@ func (a *alert) family() string {
 }
 
 // group gives each problem to an alert: causes to their own, effects to that of their cause.
-func (s *alertState) group(problems []wire.Risk) {
+func (s *alertState) group(problems []wire.Problem) {
 	for _, a := range s.Alerts {
 		a.own, a.effects = nil, nil
 	}
-	var effects, last []wire.Risk
+	var effects, last []wire.Problem
 	for _, p := range problems {
 		p.What, p.Next = clip(p.What), clip(p.Next)
 		switch family, _ := familyOf(p.Kind); {
@@ -122,7 +122,7 @@ func (s *alertState) group(problems []wire.Risk) {
 		}
 	}
 	for _, a := range s.Alerts {
-		slices.SortStableFunc(a.own, func(p, q wire.Risk) int {
+		slices.SortStableFunc(a.own, func(p, q wire.Problem) int {
 			_, i := familyOf(p.Kind)
 			_, j := familyOf(q.Kind)
 			return cmp.Compare(i, j)
@@ -138,7 +138,7 @@ func (s *alertState) find(key string) *alert {
 }
 
 // own gives a problem to the alert that is about it. One that begins goes last.
-func (s *alertState) own(p wire.Risk) {
+func (s *alertState) own(p wire.Problem) {
 	family, _ := familyOf(p.Kind)
 	key := keyOf(family, p.Subject)
 	if !s.find(key).live() && s.crowded(family) {
@@ -164,7 +164,7 @@ func (s *alertState) crowded(family string) bool {
 
 // causesOf returns the alerts that an effect is part of: the first that has it already, until the effect
 // is over, and later causes while they stand. A new effect is that of the latest cause.
-func (s *alertState) causesOf(p wire.Risk) (all []*alert) {
+func (s *alertState) causesOf(p wire.Problem) (all []*alert) {
 	family, _ := familyOf(p.Kind)
 	if a := s.find(keyOf(family, p.Subject)); a.live() && a.Cause.Kind == p.Kind && (len(a.Told) > 0 || s.Clock-a.Began > causeLag) {
 		return nil // it was there before any cause
@@ -172,7 +172,7 @@ func (s *alertState) causesOf(p wire.Risk) (all []*alert) {
 	var latest []*alert
 	for _, a := range s.Alerts {
 		// After an election all nodes are silent for a moment: that leaves nothing behind.
-		lingers := a.Present && a.Cause.Kind != wire.RiskNodeSilent && a.Cause.Kind != wire.RiskGatewaySilent
+		lingers := a.Present && a.Cause.Kind != wire.ProblemNodeSilent && a.Cause.Kind != wire.ProblemGatewaySilent
 		if slices.Contains(indirect, p.Kind) {
 			lingers = len(a.effects) > 0
 		}
@@ -195,7 +195,7 @@ func (a *alert) level(silent map[string]bool) (l level) {
 	if silent[All] {
 		return 0
 	}
-	hushed := func(p wire.Risk) bool { return silent[p.Kind] || silent[p.Node] }
+	hushed := func(p wire.Problem) bool { return silent[p.Kind] || silent[p.Node] }
 	cause := !strings.HasSuffix(a.Key, "/*") && hushed(a.Cause)
 	for _, p := range slices.Concat(a.own, a.effects) {
 		if unserved(p) && !silent[p.Kind] || !hushed(p) && !cause {

@@ -98,7 +98,7 @@ func (w *world) kill(names ...string) {
 
 func (w *world) elect(name string) { w.do(func() { w.leader = name; w.look.Term++ }) }
 
-func (w *world) wrong(problems ...wire.Risk) { w.do(func() { w.look.Problems = problems }) }
+func (w *world) wrong(problems ...wire.Problem) { w.do(func() { w.look.Problems = problems }) }
 
 func (w *world) config() *Config {
 	c, err := ReadConfig(w.t.Context(), &w.docs)
@@ -183,8 +183,8 @@ func (n *testNode) Look(context.Context) (l *Look, _ error) {
 	return l, nil
 }
 
-func (n *testNode) Leaderless(context.Context) wire.Risk {
-	return risk("unavailable", wire.RiskNoLeader, "", "")
+func (n *testNode) Leaderless(context.Context) wire.Problem {
+	return risk("unavailable", wire.ProblemNoLeader, "", "")
 }
 
 func (n *testNode) Documents(ctx context.Context, prefix string) ([]ashlar.Document, uint64, error) {
@@ -225,19 +225,19 @@ func (n *testNode) Ask(ctx context.Context, addr string, q, reply wire.Message) 
 	return err
 }
 
-func risk(severity, kind, subject, node string) wire.Risk {
-	return wire.Risk{Severity: severity, Kind: kind, Subject: subject, Node: node, What: strings.TrimSpace(kind + " " + subject), Next: "mend it"}
+func risk(severity, kind, subject, node string) wire.Problem {
+	return wire.Problem{Severity: severity, Kind: kind, Subject: subject, Node: node, What: strings.TrimSpace(kind + " " + subject), Next: "mend it"}
 }
 
 var (
-	oneReplica = risk("at risk", wire.RiskGroupsOneCopy, "", "")
-	noReplica  = risk("unavailable", wire.RiskGroupsUnavailable, "", "")
-	full       = risk("degraded", wire.RiskDiskFull, "7", "n3")
-	failed     = risk("warning", wire.RiskDiskFailed, "4", "n2")
+	oneReplica = risk("at risk", wire.ProblemGroupsOneCopy, "", "")
+	noReplica  = risk("unavailable", wire.ProblemGroupsUnavailable, "", "")
+	full       = risk("degraded", wire.ProblemDiskFull, "7", "n3")
+	failed     = risk("warning", wire.ProblemDiskFailed, "4", "n2")
 )
 
 // lost is what status says when a node is, and more.
-func lost(node string, more ...wire.Risk) []wire.Risk {
-	return append(more, oneReplica, risk("at risk", wire.RiskMastersNoSpare, "", ""), risk("warning", wire.RiskMasterDown, node, node),
-		risk("warning", wire.RiskNodeDown, node, node), risk("warning", wire.RiskGatewaySilent, node, node))
+func lost(node string, more ...wire.Problem) []wire.Problem {
+	return append(more, oneReplica, risk("at risk", wire.ProblemMastersNoSpare, "", ""), risk("warning", wire.ProblemMasterDown, node, node),
+		risk("warning", wire.ProblemNodeDown, node, node), risk("warning", wire.ProblemGatewaySilent, node, node))
 }

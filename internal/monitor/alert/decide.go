@@ -21,7 +21,7 @@ const (
 // Look is a cluster at one moment.
 type Look struct {
 	Term     uint64
-	Problems []wire.Risk // with Runbook as a URL
+	Problems []wire.Problem // with Runbook as a URL
 	// Partial: a problem that is missing may not be over.
 	Partial bool
 	// Owners has the gateway of each floating address, "" for none.
@@ -63,12 +63,12 @@ type letter struct {
 
 // alert is one thing that is wrong, with all that follows from it.
 type alert struct {
-	Key     string    `json:"key"`
-	Cause   wire.Risk `json:"cause"`             // as last seen at its most telling
-	Effects []string  `json:"effects,omitempty"` // kinds
-	Present bool      `json:"present,omitempty"`
-	Began   instant   `json:"began"`
-	Ended   instant   `json:"ended,omitempty"`
+	Key     string       `json:"key"`
+	Cause   wire.Problem `json:"cause"`             // as last seen at its most telling
+	Effects []string     `json:"effects,omitempty"` // kinds
+	Present bool         `json:"present,omitempty"`
+	Began   instant      `json:"began"`
+	Ended   instant      `json:"ended,omitempty"`
 	// Since has, for each level up to the present one, when it was reached.
 	Since    []instant        `json:"since,omitempty"`
 	Told     map[uint64]level `json:"told,omitempty"` // by Receiver.ID
@@ -76,7 +76,7 @@ type alert struct {
 	Changes  []instant        `json:"changes,omitempty"` // within flapWindow
 	Times    int              `json:"times,omitempty"`   // that it came since it flaps; 0 if it does not
 
-	own, effects []wire.Risk // of the last look
+	own, effects []wire.Problem // of the last look
 }
 
 func (a *alert) seen() bool { return len(a.own)+len(a.effects) > 0 }
@@ -156,7 +156,7 @@ func (s *alertState) follow(a *alert, set *Settings, partial bool, silent map[st
 		return
 	}
 	begins := !a.Present && len(a.Told) == 0
-	if len(a.own) > 0 && (a.Key != wire.RiskNoLeader || len(a.Told) == 0) { // whose last words are of an election
+	if len(a.own) > 0 && (a.Key != wire.ProblemNoLeader || len(a.Told) == 0) { // whose last words are of an election
 		_, was := familyOf(a.Cause.Kind)
 		if _, is := familyOf(a.own[0].Kind); begins || is <= was || causes[a.family()] != nil {
 			a.Cause = a.own[0]
@@ -193,7 +193,7 @@ func (s *alertState) count(a *alert, set *Settings) bool {
 func (s *alertState) due(a *alert, above level, set *Settings) bool {
 	for l := above + 1; int(l) <= len(a.Since); l++ {
 		hold := set.After
-		if a.Key == wire.RiskNoLeader {
+		if a.Key == wire.ProblemNoLeader {
 			hold = set.LeaderlessAfter
 		} else if l == warning {
 			hold = set.WarnAfter
@@ -270,7 +270,7 @@ func (s *alertState) tell(a *alert, receiver uint64, l level, set *Settings) {
 func (s *alertState) item(a *alert, change string, l level) Item {
 	i := Item{Key: a.Key, Change: change, Severity: l.String(), Lasted: seconds(s.Clock - a.Began), Times: a.Times, Problems: slices.Concat(a.own, a.effects)}
 	if change == Over {
-		i.Lasted, i.Problems = seconds(a.Ended-a.Began), []wire.Risk{a.Cause}
+		i.Lasted, i.Problems = seconds(a.Ended-a.Began), []wire.Problem{a.Cause}
 	}
 	return i
 }

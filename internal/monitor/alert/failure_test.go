@@ -99,7 +99,7 @@ func TestEachIncidentKeepsItsAlertmanagerGroupKey(t *testing.T) {
 		r := Receiver{Name: "pager", Format: "alertmanager"}
 		w.add(r)
 		open := map[string]bool{}
-		wantOpen := func(n int, problems ...wire.Risk) {
+		wantOpen := func(n int, problems ...wire.Problem) {
 			w.wrong(problems...)
 			w.pass(10 * minute)
 			for _, m := range w.take("pager") {
@@ -113,7 +113,7 @@ func TestEachIncidentKeepsItsAlertmanagerGroupKey(t *testing.T) {
 				w.t.Fatalf("%d incidents are open, want %d", len(open), n)
 			}
 		}
-		other := risk("warning", wire.RiskDiskFailed, "5", "n2")
+		other := risk("warning", wire.ProblemDiskFailed, "5", "n2")
 		wantOpen(2, failed, other)
 		wantOpen(1, other)
 		wantOpen(2, failed, other)
@@ -125,8 +125,8 @@ func TestEachIncidentKeepsItsAlertmanagerGroupKey(t *testing.T) {
 func rack(nodes int, text string) *Message {
 	m := &Message{ID: "ID1", Cluster: "c"}
 	for n := range nodes {
-		cause := wire.Risk{Severity: "warning", What: fmt.Sprintf("n%d is down %s", n, text), Next: strings.Repeat("advice ", 40)}
-		m.Alerts = append(m.Alerts, Item{Key: fmt.Sprint("node/n", n), Change: Begins, Severity: "critical", Problems: []wire.Risk{cause, cause, cause}})
+		cause := wire.Problem{Severity: "warning", What: fmt.Sprintf("n%d is down %s", n, text), Next: strings.Repeat("advice ", 40)}
+		m.Alerts = append(m.Alerts, Item{Key: fmt.Sprint("node/n", n), Change: Begins, Severity: "critical", Problems: []wire.Problem{cause, cause, cause}})
 	}
 	return m
 }

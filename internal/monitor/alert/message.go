@@ -42,12 +42,12 @@ type Message struct {
 
 // Item is what a message says of one alert.
 type Item struct {
-	Key      string      `json:"key"` // the same in all messages about it
-	Change   string      `json:"change"`
-	Severity string      `json:"severity"` // "warning" or "critical"
-	Lasted   Seconds     `json:"seconds"`
-	Times    int         `json:"times,omitempty"` // that it came while it flapped
-	Problems []wire.Risk `json:"problems"`        // the cause first; never empty
+	Key      string         `json:"key"` // the same in all messages about it
+	Change   string         `json:"change"`
+	Severity string         `json:"severity"` // "warning" or "critical"
+	Lasted   Seconds        `json:"seconds"`
+	Times    int            `json:"times,omitempty"` // that it came while it flapped
+	Problems []wire.Problem `json:"problems"`        // the cause first; never empty
 }
 
 // Move is that of a floating address.
@@ -80,7 +80,7 @@ func (i *Item) status() string {
 // headline is the cause, and the worst that follows from it.
 func (i *Item) headline() string {
 	what := i.Problems[0].What
-	if worst := slices.MaxFunc(i.Problems, func(p, q wire.Risk) int { return int(levelOf(p) - levelOf(q)) }); worst.What != what {
+	if worst := slices.MaxFunc(i.Problems, func(p, q wire.Problem) int { return int(levelOf(p) - levelOf(q)) }); worst.What != what {
 		what += "; " + worst.What
 	}
 	return map[string]string{Worse: "now ", Lasts: "still ", Flaps: "flapping, "}[i.Change] + i.status() + ": " + what
@@ -100,7 +100,7 @@ func (m *Message) shorten(limit int) {
 	keep := min(len(m.Moves), max(limit, 1))
 	m.Moves, m.Omitted = m.Moves[:keep], m.Omitted+len(m.Moves)-keep
 	for i := range m.Alerts {
-		var kept []wire.Risk
+		var kept []wire.Problem
 		for j, p := range m.Alerts[i].Problems {
 			if limit--; limit < 0 {
 				p.Next, p.Runbook = "", ""

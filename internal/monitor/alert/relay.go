@@ -85,7 +85,7 @@ func (s *Service) Deliver(ctx context.Context, q *wire.DeliverAlert) (*wire.Aler
 func (s *Service) knows(id string) *wire.AlertDelivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if id == wire.RiskNoLeader {
+	if id == wire.ProblemNoLeader {
 		return new(s.speaks)
 	}
 	if i := slices.IndexFunc(s.deliveries, func(e *delivery) bool { return e.id == id }); i >= 0 {

@@ -22,7 +22,7 @@ import (
 const hidden = "s3cr3t"
 
 func about(what string) *Message {
-	return &Message{ID: "ID1", Cluster: "c", Alerts: []Item{{Key: "node/n1", Change: Begins, Severity: "critical", Problems: []wire.Risk{{What: what}}}}}
+	return &Message{ID: "ID1", Cluster: "c", Alerts: []Item{{Key: "node/n1", Change: Begins, Severity: "critical", Problems: []wire.Problem{{What: what}}}}}
 }
 
 // send sends a message, and checks that it fails with some words, or with "" not at all.

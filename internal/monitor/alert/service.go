@@ -29,8 +29,8 @@ type Cluster interface {
 	Leads() bool
 	// Look fails if no leader answers.
 	Look(ctx context.Context) (*Look, error)
-	// Leaderless is what the masters say then, of kind wire.RiskNoLeader.
-	Leaderless(ctx context.Context) wire.Risk
+	// Leaderless is what the masters say then, of kind wire.ProblemNoLeader.
+	Leaderless(ctx context.Context) wire.Problem
 }
 
 // Node is where a Service runs.

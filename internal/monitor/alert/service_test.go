@@ -23,7 +23,7 @@ func TestOneEventIsOneMessageAndASecondWhenItIsOver(t *testing.T) {
 		w.within(hour)
 		w.wrong(oneReplica) // it is back, and catches up
 		w.within(10 * minute)
-		w.wrong(risk("degraded", wire.RiskGroupsDegraded, "", ""))
+		w.wrong(risk("degraded", wire.ProblemGroupsDegraded, "", ""))
 		w.within(10 * minute)
 		w.wrong()
 		w.within(30 * second)
@@ -38,7 +38,7 @@ func TestAnEffectThatIsSeenFirstFindsItsCause(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.wrong(oneReplica)
 		w.pass(5 * second)
-		w.wrong(append(lost("n3"), risk("degraded", wire.RiskNodeSilent, "n2", "n2"))...)
+		w.wrong(append(lost("n3"), risk("degraded", wire.ProblemNodeSilent, "n2", "n2"))...)
 		w.pass(5 * second)
 		w.wrong(lost("n3")...)
 		w.within(minute, "node/n3 begins")
@@ -155,7 +155,7 @@ func TestANewReceiverIsToldWhatItAsksFor(t *testing.T) {
 }
 
 func TestASilenceLastsItsTimeWhoeverLeads(t *testing.T) {
-	for _, what := range []string{"n3", wire.RiskNodeDown, All} {
+	for _, what := range []string{"n3", wire.ProblemNodeDown, All} {
 		inWorld(t, func(w *world) {
 			w.silence(what, hour)
 			w.wrong(lost("n3")...)
@@ -184,15 +184,15 @@ func TestASilenceHidesNothingElse(t *testing.T) {
 }
 
 var (
-	fewShards = risk("at risk", wire.RiskShardsDegraded, "p", "")
-	paused    = risk("warning", wire.RiskTierPaused, "p", "")
-	retaining = risk("warning", wire.RiskTierRetaining, "p", "")
+	fewShards = risk("at risk", wire.ProblemShardsDegraded, "p", "")
+	paused    = risk("warning", wire.ProblemTierPaused, "p", "")
+	retaining = risk("warning", wire.ProblemTierRetaining, "p", "")
 )
 
 func TestTheProblemsOfAColdTierJoinTheAlertOfTheirCause(t *testing.T) {
-	for key, cause := range map[string][]wire.Risk{"node/n3": lost("n3"), "disk/4": {failed}} {
+	for key, cause := range map[string][]wire.Problem{"node/n3": lost("n3"), "disk/4": {failed}} {
 		inWorld(t, func(w *world) {
-			w.wrong(append([]wire.Risk{paused, fewShards, retaining}, cause...)...)
+			w.wrong(append([]wire.Problem{paused, fewShards, retaining}, cause...)...)
 			if m := w.within(hour, key+" begins")[0]; len(m.Alerts[0].Problems) != len(cause)+3 || m.Alerts[0].Problems[0].Node == "" {
 				w.t.Error(m.Text())
 			}
@@ -205,10 +205,10 @@ func TestTheProblemsOfAColdTierJoinTheAlertOfTheirCause(t *testing.T) {
 }
 
 func TestASilenceOfANodeCoversItsShardsButNoUnreadableData(t *testing.T) {
-	for key, problem := range map[string]wire.Risk{
-		"node/n3":       risk("unavailable", wire.RiskShardsUnavailable, "p", ""),
-		"node/n3 ":      risk("at risk", wire.RiskShardsBlocked, "p", ""),
-		"blocks_lost/7": risk("degraded", wire.RiskBlocksLost, "7", "n3"),
+	for key, problem := range map[string]wire.Problem{
+		"node/n3":       risk("unavailable", wire.ProblemShardsUnavailable, "p", ""),
+		"node/n3 ":      risk("at risk", wire.ProblemShardsBlocked, "p", ""),
+		"blocks_lost/7": risk("degraded", wire.ProblemBlocksLost, "7", "n3"),
 	} {
 		inWorld(t, func(w *world) {
 			w.silence("n3", 9*hour)
@@ -227,7 +227,7 @@ func TestASecondCauseIsAsUrgentAsTheFirst(t *testing.T) {
 		w.silence("n3", 9*hour)
 		w.wrong(lost("n3")...)
 		w.within(hour)
-		other := risk("warning", wire.RiskNodeDown, "n9", "n9")
+		other := risk("warning", wire.ProblemNodeDown, "n9", "n9")
 		w.wrong(lost("n3", other)...)
 		w.pass(35 * second)
 		w.told("pager", "node/n9 begins")
@@ -341,9 +341,9 @@ func TestAThousandDisksAreOneMessage(t *testing.T) {
 		for i := range ReceiversMax - 1 {
 			w.add(Receiver{Name: fmt.Sprint("r", i)})
 		}
-		var all []wire.Risk
+		var all []wire.Problem
 		for i := range 1000 {
-			p := risk("degraded", []string{wire.RiskDiskFull, wire.RiskDiskFailed, wire.RiskDiskDamaged}[i%3], fmt.Sprint(i), "n2")
+			p := risk("degraded", []string{wire.ProblemDiskFull, wire.ProblemDiskFailed, wire.ProblemDiskDamaged}[i%3], fmt.Sprint(i), "n2")
 			p.What += strings.Repeat("x", lineMax)
 			all = append(all, p)
 		}
@@ -382,7 +382,7 @@ func FuzzDocuments(f *testing.F) {
 	f.Fuzz(func(t *testing.T, stored, doc []byte) {
 		conf := configOf([]ashlar.Document{{Name: settingsName, Value: doc}, {Name: receiverPrefix + "r", Version: 1, Value: doc}, {Name: silencePrefix + "s", Value: doc}})
 		s := parseState(stored)
-		for _, problems := range [][]wire.Risk{lost("n1"), {oneReplica}, nil, nil} {
+		for _, problems := range [][]wire.Problem{lost("n1"), {oneReplica}, nil, nil} {
 			s.decide(conf, &Look{Problems: problems}, hour, Message{})
 		}
 		if back := parseState(encode(s)); back.Clock != s.Clock {

@@ -112,7 +112,7 @@ func (s *alertState) shrink() (shrunk bool) {
 }
 
 // Risks warn of receivers that messages do not reach.
-func Risks(ctx context.Context, from ashlar.DocumentReader) (out []wire.Risk, err error) {
+func Risks(ctx context.Context, from ashlar.DocumentReader) (out []wire.Problem, err error) {
 	s, err := readSummary(ctx, from)
 	if err != nil || len(s.Failing) == 0 {
 		return nil, err
@@ -123,7 +123,7 @@ func Risks(ctx context.Context, from ashlar.DocumentReader) (out []wire.Risk, er
 	}
 	for _, r := range c.Receivers {
 		if why := s.Failing[r.ID]; why != "" {
-			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskAlertUndelivered, Subject: r.Name,
+			out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemAlertUndelivered, Subject: r.Name,
 				What: fmt.Sprintf("cannot deliver alerts to receiver %s: %s", r.Name, why), Next: "fix or remove the receiver; to test it: ashlar alert test " + r.Name})
 		}
 	}
@@ -183,7 +183,7 @@ func Describe(ctx context.Context, from ashlar.DocumentReader) (*Overview, error
 }
 
 // Freshen puts the present words for what a problem is in place of those that were stored, as "down for 5s".
-func (o *Overview) Freshen(problems []wire.Risk) {
+func (o *Overview) Freshen(problems []wire.Problem) {
 	for _, p := range problems {
 		family, _ := familyOf(p.Kind)
 		if i := slices.IndexFunc(o.Alerts, func(a Status) bool { return a.Kind == p.Kind && a.Key == keyOf(family, p.Subject) }); i >= 0 {

@@ -21,11 +21,11 @@ func (v *pageView) seesFiles() bool { return v.who.Role.Includes(browseRights.Ro
 // ProblemWithoutFileNames returns the description of a problem for a role that may not see file names.
 func ProblemWithoutFileNames(kind, what string) string {
 	switch kind {
-	case wire.RiskBlocksLost:
+	case wire.ProblemBlocksLost:
 		return "some files have blocks with no intact replica"
-	case wire.RiskBlocksAmbiguous:
+	case wire.ProblemBlocksAmbiguous:
 		return "some files have blocks that may be partly written, outdated or damaged"
-	case wire.RiskBackupJobFailed, wire.RiskSchedule, wire.RiskS3Lifecycle: // an error follows the colon
+	case wire.ProblemBackupJobFailed, wire.ProblemSchedule, wire.ProblemS3Lifecycle: // an error follows the colon
 		what, _, _ = strings.Cut(what, ": ")
 	}
 	return what

@@ -44,11 +44,11 @@ type overview struct {
 }
 
 type problem struct {
-	wire.Risk
+	wire.Problem
 	URL    string // of what it is about, or ""
 	Advice []phrase
 	// Consequences end with the problem, so they need no advice of their own.
-	Consequences []wire.Risk
+	Consequences []wire.Problem
 }
 
 type repair struct {
@@ -100,7 +100,7 @@ func (v *pageView) overview() any {
 		o.State, o.Verdict = "warning", [2]string{"The cluster works, but has no redundancy", "One failure can lose data: " + causes + "."}
 	}
 	for _, p := range health.Incidents(v.report.Problems) {
-		o.Problems = append(o.Problems, problem{p.Risk, pageOf(p.Risk), v.advice(p.Next), p.Consequences})
+		o.Problems = append(o.Problems, problem{p.Problem, pageOf(p.Problem), v.advice(p.Next), p.Consequences})
 	}
 	if len(o.Problems) > problemsShown {
 		o.Problems, o.More = o.Problems[:problemsShown], o.Problems[problemsShown:]
@@ -130,7 +130,7 @@ var pagesOf = map[string]string{
 	"address": "/addresses", "smb": "/shares", "alert": "/alerts", "metadata": "/metadata", "backup": "/backups",
 }
 
-func pageOf(p wire.Risk) string {
+func pageOf(p wire.Problem) string {
 	kind, _, _ := strings.Cut(p.Kind, "_")
 	if (kind == "node" || kind == "disk") && p.Subject != "" {
 		return about(table.Page(kind), p.Subject)

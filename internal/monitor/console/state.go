@@ -45,8 +45,8 @@ func (v *pageView) loadState() {
 	}
 	var err error
 	if v.clusterState, _, err = recall(v, "report", need{fresh, 2 * answerTimeout}, v.readState); err != nil {
-		v.clusterState = &clusterState{report: &health.Report{Status: &wire.Status{Health: "unknown", Problems: []wire.Risk{{
-			Severity: "unavailable", Kind: wire.RiskOther, What: fmt.Sprintf("%s cannot query the masters: %v", v.conf.Node.Name, err), Next: "try the console of another node",
+		v.clusterState = &clusterState{report: &health.Report{Status: &wire.Status{Health: "unknown", Problems: []wire.Problem{{
+			Severity: "unavailable", Kind: wire.ProblemOther, What: fmt.Sprintf("%s cannot query the masters: %v", v.conf.Node.Name, err), Next: "try the console of another node",
 		}}}}}
 	}
 	if !v.seesFiles() {

@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-func checkAlerts(ctx context.Context, c *admin.Conn, _ *Report) ([]wire.Risk, error) {
+func checkAlerts(ctx context.Context, c *admin.Conn, _ *Report) ([]wire.Problem, error) {
 	return alert.Risks(ctx, c)
 }
 

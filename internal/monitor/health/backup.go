@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-func checkBackupJobs(ctx context.Context, c *admin.Conn, r *Report) (risks []wire.Risk, err error) {
+func checkBackupJobs(ctx context.Context, c *admin.Conn, r *Report) (risks []wire.Problem, err error) {
 	r.BackupJobs, err = job.List(ctx, c, time.Now())
 	for i := range r.BackupJobs {
 		risks = append(risks, BackupRisks(&r.BackupJobs[i])...)
@@ -21,28 +21,28 @@ func checkBackupJobs(ctx context.Context, c *admin.Conn, r *Report) (risks []wir
 }
 
 // BackupRisks returns the problems of a backup job. The data in the cluster is not at risk, so they are warnings.
-func BackupRisks(s *job.Status) (out []wire.Risk) {
+func BackupRisks(s *job.Status) (out []wire.Problem) {
 	name := ashlar.Printable(s.Name)
 	add := func(kind, what, advice string) {
-		out = append(out, wire.Risk{Severity: "warning", Kind: kind, Subject: name, What: what, Next: advice})
+		out = append(out, wire.Problem{Severity: "warning", Kind: kind, Subject: name, What: what, Next: advice})
 	}
 	if what := s.Failure(); what != "" {
-		add(wire.RiskBackupJobFailed, what, backupFailureAdvice(s, name))
+		add(wire.ProblemBackupJobFailed, what, backupFailureAdvice(s, name))
 	}
 	if s.NeedsFull && len(s.Damage) > 0 {
-		add(wire.RiskBackupJobDamaged, fmt.Sprintf("backup job %s: %s", name, ashlar.Printable(s.Damage[0].Error())),
+		add(wire.ProblemBackupJobDamaged, fmt.Sprintf("backup job %s: %s", name, ashlar.Printable(s.Damage[0].Error())),
 			"check the storage of "+ashlar.Printable(s.Location)+", and take a full backup: ashlar backup run "+name+" --full")
 	}
 	if s.Archived != "" && !s.NeedsFull {
-		add(wire.RiskBackupJobDamaged, fmt.Sprintf("backup job %s: the newest backup cannot be restored directly, because backup %s is in an archive storage class", name, ashlar.Printable(s.Archived)),
+		add(wire.ProblemBackupJobDamaged, fmt.Sprintf("backup job %s: the newest backup cannot be restored directly, because backup %s is in an archive storage class", name, ashlar.Printable(s.Archived)),
 			"remove the bucket's lifecycle rule that archives objects, and take a full backup: ashlar backup run "+name+" --full")
 	}
 	if s.Last.LacksData && !s.NeedsFull && s.Archived == "" {
-		add(wire.RiskBackupJobDamaged, fmt.Sprintf("backup job %s: the newest backup lacks data that the cluster could not read", name),
+		add(wire.ProblemBackupJobDamaged, fmt.Sprintf("backup job %s: the newest backup lacks data that the cluster could not read", name),
 			"repair, restore or delete the files that `ashlar backup status "+name+"` names, and take a backup: ashlar backup run "+name)
 	}
 	if s.Overdue {
-		add(wire.RiskBackupJobOverdue, fmt.Sprintf("backup job %s is overdue: the backup that was due at %s is not complete", name, s.Next.Local().Format(time.DateTime)),
+		add(wire.ProblemBackupJobOverdue, fmt.Sprintf("backup job %s is overdue: the backup that was due at %s is not complete", name, s.Next.Local().Format(time.DateTime)),
 			backupOverdueAdvice(s, name))
 	}
 	return out

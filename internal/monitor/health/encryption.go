@@ -15,7 +15,7 @@ import (
 )
 
 // checkEncryption must run after checkGateways.
-func checkEncryption(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Risk, err error) {
+func checkEncryption(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Problem, err error) {
 	if r.Encryption, err = c.Encryption(ctx, admin.NodesOf(r.Status, r.Gateways)); err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func checkEncryption(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Ri
 
 // lockedAtMasters returns the locked locations of the masters that respond. A master that starts waits
 // for its node's disks, so these can be why there is no leader.
-func lockedAtMasters(ctx context.Context, c *admin.Conn, masters []MasterWord) []wire.Risk {
+func lockedAtMasters(ctx context.Context, c *admin.Conn, masters []MasterWord) []wire.Problem {
 	found := parallel.Map(ctx, partTimeout, masters, func(ctx context.Context, m MasterWord) (all []report.StorageLocation) {
 		var report wire.EncryptionReport
 		if !m.Answers || plumbing.Wire(c).Ask(ctx, m.Addr, &wire.GetEncryption{}, &report) != nil || json.Unmarshal(report.Locations, &all) != nil {
@@ -38,14 +38,14 @@ func lockedAtMasters(ctx context.Context, c *admin.Conn, masters []MasterWord) [
 }
 
 // encryptionRisks omits the nodes that have not reported, which have their own problems.
-func encryptionRisks(e *admin.Encryption, disks []wire.DiskStatus) (out []wire.Risk) {
+func encryptionRisks(e *admin.Encryption, disks []wire.DiskStatus) (out []wire.Problem) {
 	for _, l := range e.Locations {
-		risk := wire.Risk{Severity: "warning", Subject: ashlar.Printable(l.Node + ":" + l.Path), Node: l.Node, What: l.String()}
+		risk := wire.Problem{Severity: "warning", Subject: ashlar.Printable(l.Node + ":" + l.Path), Node: l.Node, What: l.String()}
 		switch {
 		case l.State == report.LocationLocked:
-			risk.Kind, risk.Next = wire.RiskEncryptionLocked, "unlock and mount the device, and check its key server; a disk then rejoins automatically"
+			risk.Kind, risk.Next = wire.ProblemEncryptionLocked, "unlock and mount the device, and check its key server; a disk then rejoins automatically"
 		case l.State != report.LocationEncrypted && l.Kind != report.LocationNode && e.Required:
-			risk.Kind, risk.What = wire.RiskEncryptionMissing, "the cluster requires encryption at rest, but "+risk.What
+			risk.Kind, risk.What = wire.ProblemEncryptionMissing, "the cluster requires encryption at rest, but "+risk.What
 			risk.Next = encryptAdvice(l, disks) + "; to allow unencrypted storage: ashlar encryption require off --force"
 		default:
 			continue

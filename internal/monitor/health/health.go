@@ -56,7 +56,7 @@ func Look(ctx context.Context, c *admin.Conn, timeout time.Duration) (*Report, e
 }
 
 // check fills in one part of a report, and returns the problems of that part.
-type check func(context.Context, *admin.Conn, *Report) ([]wire.Risk, error)
+type check func(context.Context, *admin.Conn, *Report) ([]wire.Problem, error)
 
 // Complete adds the state of gateways, schedules and alerts to a leader's status, as far as they respond.
 func Complete(ctx context.Context, c *admin.Conn, st *wire.Status) *Report {
@@ -81,7 +81,7 @@ func Gateways(ctx context.Context, c *admin.Conn) []admin.GatewayInfo {
 	return all
 }
 
-func checkSchedules(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Risk, err error) {
+func checkSchedules(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Problem, err error) {
 	r.Schedules, err = schedule.List(ctx, c)
 	if errors.Is(err, ashlar.Corrupt) {
 		names, err := schedule.Corrupt(ctx, c)
@@ -90,14 +90,14 @@ func checkSchedules(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Ris
 	return scheduleRisks(r.Schedules), err
 }
 
-func checkGateways(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Risk, err error) {
+func checkGateways(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Problem, err error) {
 	if r.Gateways, err = c.GatewayInfos(ctx); r.Gateways == nil {
 		return nil, err
 	}
 	return gatewayRisks(r.Gateways), nil // an error is of one that is shown as silent
 }
 
-func checkAddresses(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, error) {
+func checkAddresses(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem, error) {
 	all, err := address.ReadTable(ctx, c)
 	if err != nil || len(all.List) == 0 {
 		return nil, err
@@ -106,7 +106,7 @@ func checkAddresses(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk,
 	return addressRisks(r.Addresses), nil
 }
 
-func checkSMB(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, error) {
+func checkSMB(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem, error) {
 	st, err := smb.ReadStatus(ctx, c, r.Gateways)
 	if err != nil {
 		return nil, err

@@ -17,14 +17,14 @@ const (
 	inUseFor = 32 * 24 * time.Hour
 )
 
-func checkKeys(ctx context.Context, c *admin.Conn, _ *Report) ([]wire.Risk, error) {
+func checkKeys(ctx context.Context, c *admin.Conn, _ *Report) ([]wire.Problem, error) {
 	now := time.Now()
 	keys, err := c.ExpiringKeys(ctx, now.Add(expiryNotice))
 	return keyRisks(keys, now), err
 }
 
 // keyRisks reports the keys that are in use. Their expiry is near or past.
-func keyRisks(keys []admin.Key, now time.Time) (out []wire.Risk) {
+func keyRisks(keys []admin.Key, now time.Time) (out []wire.Problem) {
 	slices.SortStableFunc(keys, func(a, b admin.Key) int { return a.Expires.Compare(b.Expires) })
 	for _, k := range keys {
 		if now.Sub(k.LastUsed) > inUseFor || !k.Expires.After(now) {
@@ -34,8 +34,8 @@ func keyRisks(keys []admin.Key, now time.Time) (out []wire.Risk) {
 		if k.Owner != "" {
 			what += "; its owner is " + k.Owner
 		}
-		out = append(out, wire.Risk{
-			Severity: "warning", Kind: wire.RiskKeyExpiring, Subject: k.Name, What: what,
+		out = append(out, wire.Problem{
+			Severity: "warning", Kind: wire.ProblemKeyExpiring, Subject: k.Name, What: what,
 			Next: fmt.Sprintf("extend it with `ashlar key set %s --expires 90d --force`, or give its clients a new key and revoke this one", k.Name),
 		})
 	}

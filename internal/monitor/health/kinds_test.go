@@ -9,8 +9,8 @@ import (
 )
 
 func TestEveryKindHasARunbookThatIsThere(t *testing.T) {
-	source, err := os.ReadFile("../../wire/risk.go")
-	kinds := regexp.MustCompile(`Risk\w+ += "(\w+)"`).FindAllStringSubmatch(string(source), -1)
+	source, err := os.ReadFile("../../wire/master_problem.go")
+	kinds := regexp.MustCompile(`Problem\w+ += "(\w+)"`).FindAllStringSubmatch(string(source), -1)
 	if err != nil || len(kinds) != len(Kinds()) {
 		t.Fatalf("%d kinds, %d runbooks: %v", len(kinds), len(Kinds()), err)
 	}

@@ -34,7 +34,7 @@ type MasterWord struct {
 }
 
 // problems returns the problems that the master reports about itself.
-func (w MasterWord) problems() []wire.Risk {
+func (w MasterWord) problems() []wire.Problem {
 	if w.state == nil {
 		return nil
 	}
@@ -45,11 +45,11 @@ func (w MasterWord) problems() []wire.Risk {
 // has the fields of a Status that can be told, so that whoever reads a Status
 // can read it.
 type Leaderless struct {
-	Health   string       `json:"health"`
-	Problems []wire.Risk  `json:"problems"`
-	Leader   string       `json:"leader"` // empty: nobody who is followed answers
-	Masters  []MasterWord `json:"masters"`
-	Needed   int          `json:"masters_needed"`
+	Health   string         `json:"health"`
+	Problems []wire.Problem `json:"problems"`
+	Leader   string         `json:"leader"` // empty: nobody who is followed answers
+	Masters  []MasterWord   `json:"masters"`
+	Needed   int            `json:"masters_needed"`
 }
 
 // WithoutLeader says what can be said when no leader answers. cause may be nil.
@@ -140,7 +140,7 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 			continue
 		}
 		voters++
-		if slices.ContainsFunc(m.problems(), func(p wire.Risk) bool { return strings.HasSuffix(p.What, wire.WaitingForNewCluster) }) {
+		if slices.ContainsFunc(m.problems(), func(p wire.Problem) bool { return strings.HasSuffix(p.What, wire.WaitingForNewCluster) }) {
 			empty++
 		}
 		switch {
@@ -152,7 +152,7 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 	}
 	s.Needed = voters/2 + 1
 	risk := func(what, next string) {
-		s.Problems = append(s.Problems, wire.Risk{Severity: "unavailable", What: what, Next: next, Kind: wire.RiskNoLeader})
+		s.Problems = append(s.Problems, wire.Problem{Severity: "unavailable", What: what, Next: next, Kind: wire.ProblemNoLeader})
 	}
 	switch {
 	case len(missing) == voters:
@@ -182,7 +182,7 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 		s.Problems = append(s.Problems, m.problems()...)
 		if m.stopped && len(m.problems()) == 0 {
 			name := cmp.Or(m.Name, m.Addr)
-			s.Problems = append(s.Problems, wire.Risk{Severity: "unavailable", Kind: wire.RiskMasterStopped, Subject: name, Node: name,
+			s.Problems = append(s.Problems, wire.Problem{Severity: "unavailable", Kind: wire.ProblemMasterStopped, Subject: name, Node: name,
 				What: fmt.Sprintf("the master on node %s has stopped: %s", name, m.Error),
 				Next: "the master retries automatically: free some space for its data directory, or repair the disk; check the node's kernel log for disk errors"})
 		}
@@ -192,7 +192,7 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 		s.Problems[0].What += " (" + cause.Error() + ")"
 	}
 	// Restored masters are the cause of everything else, so they come first.
-	slices.SortStableFunc(s.Problems, func(a, b wire.Risk) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(s.Problems, func(a, b wire.Problem) int { return cmp.Compare(rank(a), rank(b)) })
 	label(s.Problems)
 	return s
 }
@@ -225,9 +225,9 @@ func forceAdviceIfEmpty(masters []MasterWord, needed int) string {
 	return ""
 }
 
-func rank(p wire.Risk) int {
+func rank(p wire.Problem) int {
 	switch {
-	case p.Kind == wire.RiskMastersBehind && p.Severity == "unavailable":
+	case p.Kind == wire.ProblemMastersBehind && p.Severity == "unavailable":
 		return 0
 	case p.Severity == "unavailable":
 		return 1

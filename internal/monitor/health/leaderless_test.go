@@ -45,15 +45,15 @@ func TestWithoutALeaderStatusSaysWhatMastersSay(t *testing.T) {
 }
 
 func TestRestoredMastersAreNamedFirst(t *testing.T) {
-	behind := wire.Risk{Severity: "unavailable", Kind: wire.RiskMastersBehind, What: "master a refuses to serve"}
-	got := judge([]MasterWord{{Addr: "a:1", stopped: true, state: &wire.MasterState{Problems: []wire.Risk{behind}}}}, nil).Problems
-	if len(got) != 2 || got[0].What != behind.What || got[1].Kind != wire.RiskNoLeader {
+	behind := wire.Problem{Severity: "unavailable", Kind: wire.ProblemMastersBehind, What: "master a refuses to serve"}
+	got := judge([]MasterWord{{Addr: "a:1", stopped: true, state: &wire.MasterState{Problems: []wire.Problem{behind}}}}, nil).Problems
+	if len(got) != 2 || got[0].What != behind.What || got[1].Kind != wire.ProblemNoLeader {
 		t.Errorf("problems: %+v", got)
 	}
 }
 
 func TestMastersThatRespondAreCountedWithoutContradiction(t *testing.T) {
-	waiting := &wire.MasterState{Problems: []wire.Risk{{Severity: "warning", What: "master a is waiting: " + wire.WaitingForNewCluster}}}
+	waiting := &wire.MasterState{Problems: []wire.Problem{{Severity: "warning", What: "master a is waiting: " + wire.WaitingForNewCluster}}}
 	for state, want := range map[*wire.MasterState]string{
 		nil:     "there is no leader: 1 of 3 masters respond, 2 are needed",
 		waiting: "there is no leader: 1 of 3 masters respond, and the first start of a cluster needs all of them",

@@ -9,9 +9,9 @@ import (
 )
 
 func orderOf(kinds []string) (out []string) {
-	var problems []wire.Risk
+	var problems []wire.Problem
 	for _, kind := range kinds {
-		problems = append(problems, wire.Risk{Kind: kind})
+		problems = append(problems, wire.Problem{Kind: kind})
 	}
 	for _, p := range CausesFirst(problems) {
 		out = append(out, p.Kind)
@@ -47,9 +47,9 @@ func TestEveryCauseIsListedBeforeItsConsequences(t *testing.T) {
 
 func TestAnOutageAndItsConsequencesAreOneIncident(t *testing.T) {
 	var got []string
-	for _, i := range Incidents([]wire.Risk{
-		{Kind: wire.RiskShardsUnavailable}, {Kind: wire.RiskShardsDegraded}, {Kind: wire.RiskMastersNoSpare}, {Kind: wire.RiskTierPaused},
-		{Kind: wire.RiskMasterDown, Node: "n1"}, {Kind: wire.RiskMasterDown, Node: "n2"}, {Kind: wire.RiskNodeDown, Node: "n2"},
+	for _, i := range Incidents([]wire.Problem{
+		{Kind: wire.ProblemShardsUnavailable}, {Kind: wire.ProblemShardsDegraded}, {Kind: wire.ProblemMastersNoSpare}, {Kind: wire.ProblemTierPaused},
+		{Kind: wire.ProblemMasterDown, Node: "n1"}, {Kind: wire.ProblemMasterDown, Node: "n2"}, {Kind: wire.ProblemNodeDown, Node: "n2"},
 	}) {
 		kinds := i.Kind
 		for _, p := range i.Consequences {

@@ -48,10 +48,10 @@ func MayBeLost(st *wire.Status, node string) bool {
 func adviseRemoval(st *wire.Status) {
 	for i := range st.Problems {
 		p := &st.Problems[i]
-		if p.Kind != wire.RiskNodeDown && p.Kind != wire.RiskMasterDown || !MayBeLost(st, p.Node) {
+		if p.Kind != wire.ProblemNodeDown && p.Kind != wire.ProblemMasterDown || !MayBeLost(st, p.Node) {
 			continue
 		}
-		if p.Kind == wire.RiskMasterDown && slices.ContainsFunc(st.Nodes, func(n wire.NodeStatus) bool { return n.Name == p.Node }) {
+		if p.Kind == wire.ProblemMasterDown && slices.ContainsFunc(st.Nodes, func(n wire.NodeStatus) bool { return n.Name == p.Node }) {
 			continue // node_down has the advice
 		}
 		commands := "ashlar node remove " + p.Node

@@ -23,12 +23,12 @@ func TestRemovalIsAdvisedOnlyForANodeThatNoPoolWaitsFor(t *testing.T) {
 	} {
 		st := &wire.Status{
 			Masters: []wire.MasterStatus{{Name: "n2", Silent: c.down}}, Pools: []wire.PoolStatus{{Repair: wire.Repair{After: c.repairAfter}}},
-			Problems: []wire.Risk{{Kind: wire.RiskMasterDown, Node: "n2"}},
+			Problems: []wire.Problem{{Kind: wire.ProblemMasterDown, Node: "n2"}},
 		}
 		if c.chunkserver {
 			st.Masters[0].Silent = 1 // a new leader counts from its election
 			st.Nodes, st.Disks = []wire.NodeStatus{{Name: "n2", State: "down", Silent: c.down}}, []wire.DiskStatus{{Node: "n2", Groups: 1}}
-			st.Problems = append(st.Problems, wire.Risk{Kind: wire.RiskNodeDown, Node: "n2"})
+			st.Problems = append(st.Problems, wire.Problem{Kind: wire.ProblemNodeDown, Node: "n2"})
 		}
 		adviseRemoval(st)
 		got := ""

@@ -17,7 +17,7 @@ import (
 const stepsShown = 3
 
 // gatewayRisks are what initiators lack. No data is at risk: these are warnings.
-func gatewayRisks(all []admin.GatewayInfo) (out []wire.Risk) {
+func gatewayRisks(all []admin.GatewayInfo) (out []wire.Problem) {
 	var serve, steps []string
 	for i := range all {
 		switch o := &all[i]; o.State() {
@@ -29,7 +29,7 @@ func gatewayRisks(all []admin.GatewayInfo) (out []wire.Risk) {
 			steps = append(steps, "start node "+o.Name)
 		case "silent":
 			steps = append(steps, "start node "+o.Name)
-			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewaySilent, Subject: o.Name, Node: o.Name,
+			out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemGatewaySilent, Subject: o.Name, Node: o.Name,
 				What: fmt.Sprintf("gateway %s does not respond", o.Name),
 				Next: "start the node, or check its network; if it is permanently lost, see docs/troubleshoot/problems.md#gateway_silent"})
 		}
@@ -37,10 +37,10 @@ func gatewayRisks(all []admin.GatewayInfo) (out []wire.Risk) {
 	next := strings.Join(steps[:min(len(steps), stepsShown)], ", or ") + "; for the states of all gateways: ashlar gateway list"
 	switch {
 	case len(all) > 0 && len(serve) == 0:
-		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewaysNone,
+		out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemGatewaysNone,
 			What: "no gateway is in service: iSCSI targets and floating addresses are unreachable", Next: next})
 	case len(all) > 1 && len(serve) == 1:
-		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewaysNoSpare,
+		out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemGatewaysNoSpare,
 			What: fmt.Sprintf("of %d gateways, only %s is in service: if it fails, iSCSI targets and floating addresses become unreachable", len(all), serve[0]),
 			Next: next})
 	}
@@ -48,7 +48,7 @@ func gatewayRisks(all []admin.GatewayInfo) (out []wire.Risk) {
 }
 
 // addressRisks are what clients of floating addresses lack. No data is at risk: these are warnings.
-func addressRisks(v *address.View) (out []wire.Risk) {
+func addressRisks(v *address.View) (out []wire.Problem) {
 	var homeless []string
 	for _, a := range v.List {
 		if v.Owner(a.Net.Addr()) == "" {
@@ -60,12 +60,12 @@ func addressRisks(v *address.View) (out []wire.Risk) {
 		if len(homeless) > 1 {
 			what += fmt.Sprintf(" (and %d more)", len(homeless)-1)
 		}
-		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskAddressHomeless,
+		out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemAddressHomeless,
 			What: what, Next: "for the reason: ashlar address list"})
 	}
 	for _, name := range v.Willing {
 		if why := cmp.Or(v.Nodes[name].Failed, v.Nodes[name].Ailing); why != "" {
-			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewayCheck, Subject: name, Node: name,
+			out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemGatewayCheck, Subject: name, Node: name,
 				What: fmt.Sprintf("gateway %s fails a health check: %s", name, why),
 				Next: "fix the cause: the gateway can take floating addresses again when the check succeeds"})
 		}
@@ -74,10 +74,10 @@ func addressRisks(v *address.View) (out []wire.Risk) {
 }
 
 // smbRisks are what clients of SMB lack. No data is at risk: these are warnings.
-func smbRisks(st *smb.Status) (out []wire.Risk) {
+func smbRisks(st *smb.Status) (out []wire.Problem) {
 	for _, o := range st.Gateways {
 		if o.Problem != "" {
-			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskSMB, Subject: o.Name, Node: o.Name,
+			out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemSMB, Subject: o.Name, Node: o.Name,
 				What: fmt.Sprintf("SMB problem on gateway %s: %s", o.Name, o.Problem), Next: "for details: ashlar smb status"})
 		}
 	}
@@ -85,7 +85,7 @@ func smbRisks(st *smb.Status) (out []wire.Risk) {
 }
 
 // scheduleRisks warn of snapshots that are not taken.
-func scheduleRisks(all []schedule.Info) (out []wire.Risk) {
+func scheduleRisks(all []schedule.Info) (out []wire.Problem) {
 	for _, i := range all {
 		next := "the schedule retries automatically"
 		if i.State == "late" {
@@ -94,7 +94,7 @@ func scheduleRisks(all []schedule.Info) (out []wire.Risk) {
 			next = "add the schedule again with --replace and a shorter --keep"
 		}
 		if what := i.Problem(); what != "" {
-			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskSchedule, Subject: i.Name,
+			out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemSchedule, Subject: i.Name,
 				What: what, Next: next + "; for details: ashlar snapshot schedule list " + i.Name})
 		}
 	}
@@ -102,10 +102,10 @@ func scheduleRisks(all []schedule.Info) (out []wire.Risk) {
 }
 
 // corruptScheduleRisks warn of the schedules whose records cannot be decoded.
-func corruptScheduleRisks(names []string) (out []wire.Risk) {
+func corruptScheduleRisks(names []string) (out []wire.Problem) {
 	for _, name := range names {
 		name = ashlar.Printable(name)
-		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskSchedule, Subject: name,
+		out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemSchedule, Subject: name,
 			What: fmt.Sprintf("snapshot schedules cannot run: the configuration record of schedule %s is corrupt", name),
 			Next: "remove the schedule, which keeps its snapshots, and then add it again; to remove it: ashlar snapshot schedule remove " + name})
 	}

@@ -93,7 +93,7 @@ func UsersOfVolumeName(ctx context.Context, c *admin.Conn, name string) (users [
 
 // checkSources must run after checkGateways, checkSchedules and
 // checkBackupJobs.
-func checkSources(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, error) {
+func checkSources(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem, error) {
 	references, err := readReferences(ctx, c)
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func checkSources(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, e
 }
 
 // sourceRisks returns one problem for each missing volume, directory, file or image.
-func sourceRisks(r *Report, references []reference, reports []state.Unresolved) (out []wire.Risk) {
+func sourceRisks(r *Report, references []reference, reports []state.Unresolved) (out []wire.Problem) {
 	volumes, unresolved := map[string]bool{}, map[string]bool{}
 	for _, v := range r.Volumes {
 		volumes[v.Name] = true
@@ -148,8 +148,8 @@ func sourceRisks(r *Report, references []reference, reports []state.Unresolved) 
 			severity = "unavailable"
 			next = "the LUN fails if its file was deleted or replaced, and otherwise when its gateway restarts: move the original file back; to serve another file at that path, remove all its LUNs and add them again"
 		}
-		out = append(out, wire.Risk{
-			Severity: severity, Kind: wire.RiskSourceMissing, Subject: ashlar.Printable(source), What: what,
+		out = append(out, wire.Problem{
+			Severity: severity, Kind: wire.ProblemSourceMissing, Subject: ashlar.Printable(source), What: what,
 			Next: next,
 		})
 	}

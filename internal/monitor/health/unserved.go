@@ -18,7 +18,7 @@ var gatewayServices = []struct{ prefix, name string }{
 }
 
 // checkUnserved must run after checkGateways, which leaves Gateways nil if it fails.
-func checkUnserved(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, error) {
+func checkUnserved(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem, error) {
 	if r.Gateways == nil || len(r.Gateways) > 0 {
 		return nil, nil
 	}
@@ -26,7 +26,7 @@ func checkUnserved(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, 
 }
 
 // unservedRisks returns the problem of a cluster that has no gateway, if it needs one.
-func unservedRisks(ctx context.Context, docs ashlar.DocumentReader) ([]wire.Risk, error) {
+func unservedRisks(ctx context.Context, docs ashlar.DocumentReader) ([]wire.Problem, error) {
 	var unserved []string
 	for _, s := range gatewayServices {
 		records, _, err := docs.Documents(ctx, s.prefix)
@@ -40,8 +40,8 @@ func unservedRisks(ctx context.Context, docs ashlar.DocumentReader) ([]wire.Risk
 	if len(unserved) == 0 {
 		return nil, nil
 	}
-	return []wire.Risk{{
-		Severity: "warning", Kind: wire.RiskGatewayMissing,
+	return []wire.Problem{{
+		Severity: "warning", Kind: wire.ProblemGatewayMissing,
 		What: "no node has the gateway role, so clients cannot use the " + strings.Join(unserved, " and "), Next: AddGatewayAdvice,
 	}}, nil
 }

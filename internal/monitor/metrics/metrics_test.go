@@ -45,10 +45,10 @@ func everything() (Config, *health.Report) {
 	for _, name := range []string{"\"a\n\xfe", "\"a\n\xff"} {
 		m.Add(meter.Who{Protocol: meter.Native, Name: name}, meter.Request{Bytes: 5, Began: meter.Now()})
 	}
-	floats, lost := netip.MustParsePrefix("192.0.2.1/24"), wire.Risk{Kind: wire.RiskClientLost, Severity: "at risk", Subject: "twin"}
+	floats, lost := netip.MustParsePrefix("192.0.2.1/24"), wire.Problem{Kind: wire.ProblemClientLost, Severity: "at risk", Subject: "twin"}
 	r := &health.Report{
 		Status: &wire.Status{
-			Health: "at risk", Problems: []wire.Risk{lost, lost}, Committed: 9,
+			Health: "at risk", Problems: []wire.Problem{lost, lost}, Committed: 9,
 			Masters: []wire.MasterStatus{{Name: "n1", Match: 7}}, Nodes: []wire.NodeStatus{{Name: "n1", RoundTrip: 0.0002}},
 			Disks: []wire.DiskStatus{
 				{ID: 1, LastScrub: time.Unix(1e9, 0), Latency: 0.001, State: "ok", Total: 9, Free: 1, Labels: []string{"ssd"}}, {ID: 2, State: "ok", Total: 9, Free: 2, Inodes: 5}, {ID: 3, State: "failed", Total: 9, Free: 4, Labels: []string{"ssd"}},

@@ -29,10 +29,10 @@ const (
 
 // Frame is a cluster at one moment. As JSON it is what "ashlar top -json" prints.
 type Frame struct {
-	Time     time.Time   `json:"time"`
-	Health   string      `json:"health"`
-	Problems []wire.Risk `json:"problems"`
-	Leader   string      `json:"leader"`
+	Time     time.Time      `json:"time"`
+	Health   string         `json:"health"`
+	Problems []wire.Problem `json:"problems"`
+	Leader   string         `json:"leader"`
 	*activity.Live
 	Events []admin.Event `json:"events"` // the last ones, oldest first
 
@@ -63,7 +63,7 @@ func (w *Watcher) Look(ctx context.Context) (*Frame, error) {
 	go func() { past <- activity.History(ctx, plumbing.Wire(w.Conn), w.peers, recent, recentPeriods) }()
 	live := activity.Now(ctx, plumbing.Wire(w.Conn), w.peers)
 	return &Frame{
-		Time: time.Now(), Health: r.Health, Problems: append([]wire.Risk{}, r.Problems...), Leader: r.Leader,
+		Time: time.Now(), Health: r.Health, Problems: append([]wire.Problem{}, r.Problems...), Leader: r.Leader,
 		Live: live, Events: append([]admin.Event{}, w.events...), status: r.Status, past: <-past,
 	}, nil
 }

@@ -19,7 +19,7 @@ import (
 // busy has 50 clients, of which the later move more data, and words wherever users choose them.
 func busy(t *testing.T, words string) *Frame {
 	f := &Frame{
-		Health: "at risk", Leader: words, Problems: []wire.Risk{{Severity: "at risk", What: words, Next: words}},
+		Health: "at risk", Leader: words, Problems: []wire.Problem{{Severity: "at risk", What: words, Next: words}},
 		Live: &activity.Live{Nodes: []activity.Node{{Name: "n1"}}, Silent: []string{words}},
 		status: &wire.Status{
 			Health: "at risk",

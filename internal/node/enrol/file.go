@@ -38,7 +38,7 @@ func (m Machine) Open(file string, cluster ashlar.ClusterID, name string, secret
 	if err != nil {
 		return nil, err
 	}
-	if s.Credentials[0].Holder.Name != name { // a node that was renamed needs another
+	if s.Credentials[0].Principal.Name != name { // a node that was renamed needs another
 		s.Credentials = nil
 	}
 	ring.Restore(s)

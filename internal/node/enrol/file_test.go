@@ -26,7 +26,7 @@ func TestDamageToOneCopyOfTheFileLosesNoRevocation(t *testing.T) {
 	must(t, err)
 	key, err := trust.NewKeyPair()
 	must(t, err)
-	certificate, err := authority.Issue(&wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n1"}, PublicKey: key.Public}, time.Now())
+	certificate, err := authority.Issue(&wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}, PublicKey: key.Public}, time.Now())
 	must(t, err)
 	c, err := trust.NewCredential(key, certificate, authority.Certificate())
 	must(t, err)

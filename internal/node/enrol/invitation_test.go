@@ -12,7 +12,7 @@ func TestATokenEndsWithTheCredentialOfItsCreator(t *testing.T) {
 	accepted, retired := wire.Trust{Authority: oldCA}, wire.Trust{Authority: oldCA, SecretRetired: true}
 	rotating := wire.Trust{Authority: oldCA, SecretRetired: true, Rotation: wire.Rotation{Phase: wire.RotationNodes, Other: newCA}}
 	rotated := wire.Trust{Authority: newCA, SecretRetired: true, Rotation: wire.Rotation{Bridges: [][]byte{newCA}}}
-	console := rpc.Peer{Local: true, Holder: wire.Holder{Kind: wire.HolderNode, Authority: oldCA}}
+	console := rpc.Peer{Local: true, Principal: wire.Principal{Kind: wire.PrincipalNode, Authority: oldCA}}
 	for _, c := range []struct {
 		name        string
 		token       invitation // by the secret, unless it says otherwise

@@ -57,7 +57,7 @@ type invitation struct {
 // console's connection does. An early token outlives the automatic retirement of the secret, which takes
 // only seconds. earlyTokens is as in wire.TrustUpdate.
 func (v *invitation) authorized(t *wire.Trust, earlyTokens bool) bool {
-	admitted := v.by.Local || trust.Admits(t, &v.by.Holder, v.by.Addr) == nil
+	admitted := v.by.Local || trust.Admits(t, &v.by.Principal, v.by.Addr) == nil
 	if len(v.authority) > 0 {
 		return admitted && t.Accepts(v.authority)
 	}
@@ -118,12 +118,12 @@ func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // take returns the invitation of a holder. It is used up if m has a key.
-func (i *inviter) take(h *wire.Holder, m *wire.Join, certified bool) (*invitation, error) {
+func (i *inviter) take(h *wire.Principal, m *wire.Join, certified bool) (*invitation, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	v := i.tokens[h.ID]
 	switch {
-	case v == nil || h.Kind != wire.HolderToken:
+	case v == nil || h.Kind != wire.PrincipalToken:
 		return nil, ashlar.E("join", ashlar.Auth, "", errors.New("the join token has expired; create a new one with `ashlar node token`"))
 	case v.used != nil:
 		return nil, ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was already used by %s", v.used.Name))
@@ -147,7 +147,7 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 			return nil, view.noLeader
 		}
 	}
-	v, err := i.take(&r.Peer.Holder, m, own != nil)
+	v, err := i.take(&r.Peer.Principal, m, own != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 		i.giveBack(v, m)
 		return out, err
 	}
-	i.report(ctx, wire.Event{Kind: wire.EventKey, Subject: "token", What: fmt.Sprintf("used for node %s, ID %v", m.Name, r.Peer.Holder.ID), By: r.Peer.Actor()})
+	i.report(ctx, wire.Event{Kind: wire.EventKey, Subject: "token", What: fmt.Sprintf("used for node %s, ID %v", m.Name, r.Peer.Principal.ID), By: r.Peer.Actor()})
 	out.Secret = i.ring.Secret()
 	return out, nil
 }
@@ -174,9 +174,9 @@ func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *w
 	own, noLeader := i.ring.Credential(), view.noLeader
 	switch {
 	case !v.authorized(i.ring.Trust(), view.earlyTokens):
-		return ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Holder))
+		return ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Principal))
 	// Without a leader, this node may have missed a revocation. So it trusts only its own administrator.
-	case noLeader != nil && (own.Provisional() || v.by.Holder.ID != own.Holder.ID || v.by.Holder.Name != own.Holder.Name):
+	case noLeader != nil && (own.Provisional() || v.by.Principal.ID != own.Principal.ID || v.by.Principal.Name != own.Principal.Name):
 		return ashlar.E("join", ashlar.Invalid, "", fmt.Errorf(
 			"the cluster has no leader, so you must create the token as root on a node that has kept its data directory: %s", noLeader.Error()))
 	case len(m.PublicKey) == 0:
@@ -192,7 +192,7 @@ func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *w
 		out.Certified.Certificate, out.Voucher, err = own.Vouch(m.Name, m.PublicKey)
 		return err
 	}
-	q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Holder.String()}
+	q := &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Principal.String()}
 	if err := i.leader.Call(ctx, q, &out.Certified); err != nil {
 		return err
 	}

@@ -187,7 +187,7 @@ func (rn *Renewer) certify(ctx context.Context, authority []byte, hosts []string
 	delete(rn.newKeys, string(authority))
 	rn.conf.Ring.Update(&u.Trust, u.Secret) // so the file that has the certificate also has the secret of its CA
 	rn.conf.Ring.AddCredential(c)
-	rn.conf.Logger.Info("the node received a new certificate", "key", c.Holder.ID.String())
+	rn.conf.Logger.Info("the node received a new certificate", "key", c.Principal.ID.String())
 	return nil
 }
 

@@ -26,7 +26,7 @@ func ServePredecessors(s *rpc.Server, node *config.Serve, ring *trust.KeyRing, l
 	s.Handle((*wire.Recertify)(nil).Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		ctx, cancel := context.WithTimeout(ctx, leaderWait)
 		defer cancel()
-		c, err := recertify(ctx, leader, &r.Peer.Holder, r.Msg.(*wire.Recertify).PublicKey)
+		c, err := recertify(ctx, leader, &r.Peer.Principal, r.Msg.(*wire.Recertify).PublicKey)
 		if ctx.Err() != nil {
 			return nil, ashlar.E("recertify", ashlar.NotReady, "", err)
 		} else if err != nil {
@@ -37,7 +37,7 @@ func ServePredecessors(s *rpc.Server, node *config.Serve, ring *trust.KeyRing, l
 }
 
 // recertify returns a certificate with the rights that this cluster has recorded for a key.
-func recertify(ctx context.Context, leader Leader, peer *wire.Holder, publicKey []byte) (*wire.Certified, error) {
+func recertify(ctx context.Context, leader Leader, peer *wire.Principal, publicKey []byte) (*wire.Certified, error) {
 	if peer.ID != trust.IDOf(publicKey) {
 		return nil, ashlar.E("recertify", ashlar.Auth, "", errors.New("the public key is not the key of the connection"))
 	}
@@ -51,12 +51,12 @@ func recertify(ctx context.Context, leader Leader, peer *wire.Holder, publicKey 
 
 // IdentifyPredecessorKey returns the rights that this cluster has recorded for the client certificate of a
 // predecessor. The caller must check the result with [trust.KeyRing.Admits], because the key may be revoked.
-func IdentifyPredecessorKey(certificate, secret []byte, leader Leader, docs ashlar.DocumentReader) (wire.Holder, error) {
+func IdentifyPredecessorKey(certificate, secret []byte, leader Leader, docs ashlar.DocumentReader) (wire.Principal, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), leaderWait)
 	defer cancel()
 	predecessors, _, err := docs.Documents(ctx, state.PredecessorDocuments)
 	if err != nil {
-		return wire.Holder{}, err
+		return wire.Principal{}, err
 	}
 	for _, d := range predecessors {
 		key, err := state.OpenSuccessorKey(d, secret)
@@ -64,20 +64,20 @@ func IdentifyPredecessorKey(certificate, secret []byte, leader Leader, docs ashl
 			continue // "config export" reports the record
 		}
 		if id, err := trust.PredecessorKeyID(key, certificate); err == nil {
-			return importedKey(ctx, leader, &wire.Holder{ID: id, Name: id.String()})
+			return importedKey(ctx, leader, &wire.Principal{ID: id, Name: id.String()})
 		}
 	}
-	return wire.Holder{}, ashlar.E("", ashlar.Auth, "", errors.New("the certificate is not a client key of this cluster, or of a cluster that it has replaced"))
+	return wire.Principal{}, ashlar.E("", ashlar.Auth, "", errors.New("the certificate is not a client key of this cluster, or of a cluster that it has replaced"))
 }
 
 // importedKey returns this cluster's record of a predecessor's key.
-func importedKey(ctx context.Context, leader Leader, peer *wire.Holder) (wire.Holder, error) {
+func importedKey(ctx context.Context, leader Leader, peer *wire.Principal) (wire.Principal, error) {
 	var page wire.Keys
 	if err := leader.Call(ctx, &wire.ListKeys{After: peer.ID - 1}, &page); err != nil {
-		return wire.Holder{}, err
+		return wire.Principal{}, err
 	}
-	if len(page.Keys) == 0 || page.Keys[0].Holder.ID != peer.ID || page.Keys[0].Holder.Kind != wire.HolderKey {
-		return wire.Holder{}, ashlar.E("", ashlar.Auth, "", fmt.Errorf("the cluster of key %s was restored without this key; "+
+	if len(page.Keys) == 0 || page.Keys[0].Holder.ID != peer.ID || page.Keys[0].Holder.Kind != wire.PrincipalKey {
+		return wire.Principal{}, ashlar.E("", ashlar.Auth, "", fmt.Errorf("the cluster of key %s was restored without this key; "+
 			"finish the restore, or create a new key with `ashlar key create`", ashlar.Printable(peer.Name)))
 	}
 	return page.Keys[0].Holder, nil

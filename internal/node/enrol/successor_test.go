@@ -34,9 +34,9 @@ func TestOnlyARecordedClientKeyOfAPredecessorIsIdentified(t *testing.T) {
 	imported, node, foreign := old.Key("web", wire.Rights{Admin: true}), old.Node("n1"), trusttest.New(t, nil).Key("web", wire.Rights{})
 	var keys keyList
 	for _, r := range []*trust.KeyRing{imported, node, foreign} {
-		keys = append(keys, wire.Key{Holder: wire.Holder{Kind: wire.HolderKey, ID: r.Credential().Holder.ID, Name: "web", Rights: wire.Rights{ReadOnly: true}}})
+		keys = append(keys, wire.Key{Holder: wire.Principal{Kind: wire.PrincipalKey, ID: r.Credential().Principal.ID, Name: "web", Rights: wire.Rights{ReadOnly: true}}})
 	}
-	identify := func(r *trust.KeyRing) (wire.Holder, error) {
+	identify := func(r *trust.KeyRing) (wire.Principal, error) {
 		return IdentifyPredecessorKey(r.Certificate().Certificate[0], secret, keys, docs)
 	}
 	if h, err := identify(imported); err != nil || h.ID != keys[0].Holder.ID || h.Admin || !h.ReadOnly {

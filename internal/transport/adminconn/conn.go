@@ -121,7 +121,7 @@ func (c *Conn) Secret(ctx context.Context) ([]byte, error) {
 	if ring.FollowsNode() {
 		ring.Reload() // the node's secret file may lack the newest secret
 	}
-	if key := ring.Credential(); len(ring.Secret()) > 0 || key == nil || !key.Holder.Administers() {
+	if key := ring.Credential(); len(ring.Secret()) > 0 || key == nil || !key.Principal.Administers() {
 		return ring.Secret(), nil
 	}
 	var r wire.Secret

@@ -58,8 +58,8 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 			c.kick()
 		}
 	}()
-	if a := ActingIn(ctx); a != nil && wire.OfTenant(body) {
-		in, m.For = a.Host, a.Tenancy
+	if a := ActingIn(ctx); a != nil && wire.AllowedOnBehalf(body) {
+		in, m.For = a.Gateway, a.OnBehalf
 	}
 	b := newBackoff()
 	for {

@@ -61,9 +61,9 @@ type Liveness struct {
 // livenessConn is the connection to one master.
 type livenessConn struct {
 	dialing bool
-	local   bool          // the master is in this process
-	said    wire.Witness  // on conn
-	conn    *rpc.Standing // nil if there is none
+	local   bool                 // the master is in this process
+	said    wire.AnnounceProcess // on conn
+	conn    *rpc.Standing        // nil if there is none
 }
 
 // KeepLiveness begins to keep them.
@@ -137,18 +137,18 @@ func (w *Liveness) open(tried *sync.WaitGroup) {
 	}
 }
 
-func (w *Liveness) message() wire.Witness {
-	m := wire.Witness{Addr: w.cfg.Addr}
+func (w *Liveness) message() wire.AnnounceProcess {
+	m := wire.AnnounceProcess{Addr: w.cfg.Addr}
 	if w.cfg.Watchdog != nil {
 		m.Digest = w.cfg.Watchdog.Digest()
 	}
 	if w.cfg.Member != nil {
-		m.Member, m.Life = w.cfg.Member()
+		m.Member, m.Starts = w.cfg.Member()
 	}
 	return m
 }
 
-func (w *Liveness) dial(addr string, t *livenessConn, m wire.Witness) {
+func (w *Liveness) dial(addr string, t *livenessConn, m wire.AnnounceProcess) {
 	ctx, cancel := context.WithTimeout(w.ctx, livenessDial)
 	defer cancel()
 	c, err := w.cfg.RPC.Stand(ctx, addr, &m)

@@ -9,8 +9,8 @@ import (
 
 // Acting is a session that acts for a tenant.
 type Acting struct {
-	Host ashlar.SessionID
-	wire.Tenancy
+	Gateway ashlar.SessionID
+	wire.OnBehalf
 }
 
 type actingKey struct{}

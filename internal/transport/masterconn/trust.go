@@ -18,7 +18,7 @@ const trustRetryMax = 2 * time.Second
 // followTrust starts following the trust settings, once for each RPC client. It waits for the first update,
 // so that a short command also renews its certificate.
 func (l *Leader) followTrust(ctx context.Context) {
-	if c := l.rpc.Ring().Credential(); c == nil || c.Holder.Kind != wire.HolderKey {
+	if c := l.rpc.Ring().Credential(); c == nil || c.Principal.Kind != wire.PrincipalKey {
 		return
 	}
 	updated := make(chan struct{})

@@ -8,9 +8,9 @@ import (
 
 // Actor returns the peer as the event log names it.
 func (p *Peer) Actor() wire.Actor {
-	a := wire.Actor{Key: p.Holder.String(), Addr: p.Addr, Host: p.Name, Command: p.Command}
-	if p.Holder.Kind != wire.HolderSecret {
-		a.KeyID = p.Holder.ID
+	a := wire.Actor{Key: p.Principal.String(), Addr: p.Addr, Host: p.Name, Command: p.Command}
+	if p.Principal.Kind != wire.PrincipalSecret {
+		a.KeyID = p.Principal.ID
 	}
 	if host, _, err := net.SplitHostPort(p.Addr); err == nil {
 		a.Addr = host

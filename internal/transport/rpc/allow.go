@@ -23,18 +23,18 @@ func (s *Server) Allow(k wire.Kind, vet func(*Request) error) {
 
 // vet tells why a request must not be served.
 func (s *Server) vet(r *Request) error {
-	h := &r.Peer.Holder
+	h := &r.Peer.Principal
 	if h.Administers() {
 		return nil
 	}
-	if h.Kind == wire.HolderToken {
+	if h.Kind == wire.PrincipalToken {
 		switch r.Msg.(type) {
 		case *wire.Join, *wire.GetJoinRules:
 			return nil
 		}
 		return ashlar.E("request", ashlar.Auth, "", errors.New("a join token can be used only to join the cluster"))
 	}
-	if h.Kind == wire.HolderPredecessorKey {
+	if h.Kind == wire.PrincipalPredecessorKey {
 		if _, ok := r.Msg.(*wire.Recertify); ok {
 			return nil
 		}
@@ -54,16 +54,16 @@ func (s *Server) Peers() []*Peer {
 	certified := map[ashlar.Incarnation]bool{s.id.Incarnation: s.id.Ring.Credential() != nil} // it may have dialed itself before it served
 	for _, c := range s.standing() {
 		peers = append(peers, c.peer)
-		if c.peer.Holder.Kind != wire.HolderSecret && c.peer.Incarnation != 0 {
+		if c.peer.Principal.Kind != wire.PrincipalSecret && c.peer.Incarnation != 0 {
 			certified[c.peer.Incarnation] = true
 		}
 	}
-	return slices.DeleteFunc(peers, func(p *Peer) bool { return p.Holder.Kind == wire.HolderSecret && certified[p.Incarnation] })
+	return slices.DeleteFunc(peers, func(p *Peer) bool { return p.Principal.Kind == wire.PrincipalSecret && certified[p.Incarnation] })
 }
 
 // review holds a connection to what the key ring says now.
 func (c *ServerConn) review() {
-	if err := c.server.id.Ring.Admits(&c.peer.Holder, c.peer.Addr); err != nil {
+	if err := c.server.id.Ring.Admits(&c.peer.Principal, c.peer.Addr); err != nil {
 		c.close(err) // it is told why when it dials again
 	} else if c.link.privacy.untold() {
 		c.sayAlive()

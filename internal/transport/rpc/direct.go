@@ -42,7 +42,7 @@ func (c *Client) direct(addr string, req, reply wire.Message) (answered bool, er
 	c.mu.Lock()
 	sc := c.locals[key] // made by the first Call
 	c.mu.Unlock()
-	if sc == nil || !sc.peer.Holder.Administers() || !sc.takeNow() { // Call vets the others
+	if sc == nil || !sc.peer.Principal.Administers() || !sc.takeNow() { // Call vets the others
 		return false, nil
 	}
 	r := directPool.Get().(*Request)

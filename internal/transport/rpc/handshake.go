@@ -14,7 +14,7 @@ import (
 )
 
 // startTLS does one side's handshake of TLS, in which the link goes on.
-func (l *link) startTLS(shake func(net.Conn) (*tls.Conn, wire.Holder, error)) (*tls.Conn, wire.Holder, error) {
+func (l *link) startTLS(shake func(net.Conn) (*tls.Conn, wire.Principal, error)) (*tls.Conn, wire.Principal, error) {
 	under := &tlsSocket{Conn: l.conn, link: l}
 	t, h, err := shake(under)
 	if err != nil {
@@ -57,7 +57,7 @@ func connect(l *link, id *Identity, k class) (*Peer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := admits(id.Ring, &Peer{Holder: h}); err != nil {
+	if err := admits(id.Ring, &Peer{Principal: h}); err != nil {
 		return nil, refuse(l, err)
 	}
 	greeting := wire.Greeting{Hello: id.hello(), Command: truncate(id.Command, wire.CommandLineMax), Records: k.bulk()}
@@ -112,7 +112,7 @@ func accept(l *link, id *Identity, enter func(*Peer) error) (*Peer, *wire.DeathN
 }
 
 // welcome does what follows the accepting side's handshake of TLS.
-func welcome(l *link, id *Identity, t *tls.Conn, h wire.Holder, enter func(*Peer) error) (*Peer, error) {
+func welcome(l *link, id *Identity, t *tls.Conn, h wire.Principal, enter func(*Peer) error) (*Peer, error) {
 	var greeting wire.Greeting
 	if err := receiveHandshake(l, &greeting); err != nil {
 		return nil, err
@@ -143,27 +143,27 @@ func (id *Identity) hello() wire.Hello {
 }
 
 // server returns who has answered a Hello.
-func (l *link) server(reply *wire.HelloReply, h wire.Holder) *Peer {
+func (l *link) server(reply *wire.HelloReply, h wire.Principal) *Peer {
 	return &Peer{
 		Cluster: reply.Cluster, History: reply.History, Role: wire.RoleNode, Node: reply.Node, Name: reply.Name,
-		Incarnation: reply.Incarnation, Version: reply.Version, Build: wire.BuildOf(reply.Features), Addr: l.conn.RemoteAddr().String(), Holder: h,
+		Incarnation: reply.Incarnation, Version: reply.Version, Build: wire.BuildOf(reply.Features), Addr: l.conn.RemoteAddr().String(), Principal: h,
 	}
 }
 
 // client returns who has sent a Hello and the answer to it, or why they are refused.
-func (l *link) client(id *Identity, hello *wire.Hello, h wire.Holder) (*Peer, *wire.HelloReply, error) {
+func (l *link) client(id *Identity, hello *wire.Hello, h wire.Principal) (*Peer, *wire.HelloReply, error) {
 	version, err := checkHello(id, hello)
 	if err != nil {
 		return nil, nil, err
 	}
 	p := &Peer{
 		Cluster: hello.Cluster, History: hello.History, Role: hello.Role, Node: hello.Node, Name: hello.Name,
-		Incarnation: hello.Incarnation, Version: version, Build: wire.BuildOf(hello.Features), Addr: l.conn.RemoteAddr().String(), Holder: h,
+		Incarnation: hello.Incarnation, Version: version, Build: wire.BuildOf(hello.Features), Addr: l.conn.RemoteAddr().String(), Principal: h,
 	}
 	if err := id.Ring.Admits(&h, p.Addr); err != nil {
 		return nil, nil, err
 	}
-	if p.Role == wire.RoleNode && h.Kind != wire.HolderSecret && (h.Kind != wire.HolderNode || h.Name != p.Name) {
+	if p.Role == wire.RoleNode && h.Kind != wire.PrincipalSecret && (h.Kind != wire.PrincipalNode || h.Name != p.Name) {
 		return nil, nil, denied("%v cannot authenticate as node %q; to get a node certificate, join with a token from `ashlar node token`", &h, p.Name)
 	}
 	return p, &wire.HelloReply{

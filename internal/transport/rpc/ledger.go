@@ -79,15 +79,15 @@ func (l *ledger) open(p *Peer) (*share, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := &share{ledger: l, account: &l.others}
-	if !p.Holder.Administers() {
-		t.key = p.Holder.ID
+	if !p.Principal.Administers() {
+		t.key = p.Principal.ID
 		if t.account = l.byKey[t.key]; t.account == nil {
 			t.account = new(l.perKey)
 		}
 	}
 	for a := t.account; a != nil; a = a.within {
 		if a.conns >= a.connsMax {
-			return nil, ashlar.E("handshake", ashlar.Overloaded, "", fmt.Errorf("the server has reached the connection limit for %v, which is %d", &p.Holder, a.connsMax))
+			return nil, ashlar.E("handshake", ashlar.Overloaded, "", fmt.Errorf("the server has reached the connection limit for %v, which is %d", &p.Principal, a.connsMax))
 		}
 	}
 	for a := t.account; a != nil; a = a.within {

@@ -27,7 +27,7 @@ func TestKeysAtTheirTotalsWaitAndOthersDoNot(t *testing.T) {
 	s := newSite(t, ServerOptions{}, func(s *Server) {
 		s.ledger.perKey.bytesMax, s.ledger.keys.bytesMax = 3*size/2, 5*size/2
 		s.handlers[kind[*wire.Write]()] = func(_ context.Context, r *Request) (wire.Message, error) {
-			if !r.Peer.Holder.Administers() {
+			if !r.Peer.Principal.Administers() {
 				<-gate
 			}
 			return &wire.ReadReply{Data: r.Buffer(size)}, nil
@@ -62,7 +62,7 @@ func TestKeysAtTheirTotalsWaitAndOthersDoNot(t *testing.T) {
 
 func TestAnswersThatAreNotTakenHaveATotal(t *testing.T) {
 	l := newLedger(8)
-	key := &Peer{Holder: wire.Holder{Kind: wire.HolderKey, ID: 1}}
+	key := &Peer{Principal: wire.Principal{Kind: wire.PrincipalKey, ID: 1}}
 	a, b := must(l.open(key)), must(l.open(key))
 	a.take(answers, freeBytes+keyBytes, await)
 	a.close() // which gives nothing back

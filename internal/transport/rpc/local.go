@@ -85,13 +85,13 @@ func (c *Client) local(ctx context.Context, addr string, s *Server, k class) (*S
 	hooks := c.hooks
 	c.mu.Unlock()
 	id := &c.id
-	holder := wire.Holder{Kind: wire.HolderNode, Name: s.id.Name} // whose process this is
+	principal := wire.Principal{Kind: wire.PrincipalNode, Name: s.id.Name} // whose process this is
 	if have := id.Ring.Credential(); have != nil {
-		holder = have.Holder
+		principal = have.Principal
 	}
 	sc := newServerConn(s, &Peer{
 		Cluster: id.Cluster, History: id.History, Role: id.Role, Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
-		Version: wire.VersionMax, Addr: "local", Local: true, Holder: holder, Command: id.Command,
+		Version: wire.VersionMax, Addr: "local", Local: true, Principal: principal, Command: id.Command,
 		Build: id.build(),
 	}, nil)
 	if k == classData {

@@ -87,7 +87,7 @@ func syncedIn(reply wire.Message) (n int) {
 // waits tells whether an operation is answered when something happens: how long that takes says nothing of the server.
 func waits(m wire.Message) bool {
 	switch m.(type) {
-	case *wire.WaitLock, *wire.WaitName, *wire.WatchName, *wire.WatchDocuments, *wire.WatchDocumentNames, *wire.WatchTenants, *wire.WatchLock, *wire.WatchDelegations:
+	case *wire.WaitLock, *wire.WaitName, *wire.WatchName, *wire.WatchDocuments, *wire.WatchDocumentNames, *wire.WatchNFSClients, *wire.WatchLock, *wire.WatchDelegations:
 		return true
 	}
 	return false

@@ -41,7 +41,7 @@ func changes(r *trust.KeyRing) (changed <-chan struct{}, stop func()) {
 // admits tells why a server is not spoken to. To callers it is one that is down: nothing is
 // wrong with what they have shown, and other servers will do.
 func admits(r *trust.KeyRing, server *Peer) error {
-	if err := r.Admits(&server.Holder, server.Addr); err != nil {
+	if err := r.Admits(&server.Principal, server.Addr); err != nil {
 		return ashlar.E("", ashlar.Unreachable, "", errors.New(err.Error()))
 	}
 	return nil
@@ -54,7 +54,7 @@ func (c *clientConn) outdated() bool {
 		return true
 	}
 	own := c.client.id.Ring.Credential()
-	if own == nil || c.peer.Holder.Kind != wire.HolderSecret && own.Of(c.peer.Holder.Authority) {
+	if own == nil || c.peer.Principal.Kind != wire.PrincipalSecret && own.Of(c.peer.Principal.Authority) {
 		return false
 	}
 	return own != c.credential || c.client.o.Clock.Now().Sub(c.made) >= renewAfter

@@ -130,7 +130,7 @@ func (id Identity) withKeyRing() Identity {
 // encrypts tells whether the process has a key whose data is always encrypted.
 func (id *Identity) encrypts() bool {
 	c := id.Ring.Credential()
-	return c != nil && c.Holder.Encrypt
+	return c != nil && c.Principal.Encrypt
 }
 
 // Peer is the other side of a connection. Holder is proven, and that it may have its Role,
@@ -146,7 +146,7 @@ type Peer struct {
 	Version     uint16
 	Build       wire.Build
 	Addr        string
-	Holder      wire.Holder
+	Principal   wire.Principal
 	Command     string
 	Local       bool // in this process
 }
@@ -176,7 +176,7 @@ func (k class) bulk() bool {
 
 func classOf(m wire.Message) class {
 	switch m.(type) {
-	case *wire.ReadBeside, *wire.LastLoss, *wire.SyncBatch:
+	case *wire.ReadDirect, *wire.LastLoss, *wire.SyncBatch:
 		return classData
 	case *wire.ReplicaSyncBatch:
 		return classReplica

@@ -45,7 +45,7 @@ func (c *Client) MayFollowSuccessor() bool {
 	c.binding.mu.Lock()
 	defer c.binding.mu.Unlock()
 	key := c.id.Ring.Credential()
-	return !c.binding.connected && c.binding.successor.IsZero() && len(c.id.Secret) == 0 && key != nil && key.Holder.Kind == wire.HolderKey
+	return !c.binding.connected && c.binding.successor.IsZero() && len(c.id.Secret) == 0 && key != nil && key.Principal.Kind == wire.PrincipalKey
 }
 
 // FollowSuccessor handles the refusal of a client for which MayFollowSuccessor was true. If a node at addrs

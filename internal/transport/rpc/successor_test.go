@@ -27,7 +27,7 @@ func newSuccessor(t *testing.T, key []byte) (s *site) {
 		srv.id.Cluster = ashlar.ClusterID{2}
 		srv.id.Ring.AcceptPredecessors(func(wire.KeyID) ([]byte, error) { return key, nil })
 		srv.Handle(kind[*wire.Recertify](), func(_ context.Context, r *Request) (wire.Message, error) {
-			h := wire.Holder{Kind: wire.HolderKey, Name: r.Peer.Holder.Name, Rights: wire.Rights{ReadOnly: true}}
+			h := wire.Principal{Kind: wire.PrincipalKey, Name: r.Peer.Principal.Name, Rights: wire.Rights{ReadOnly: true}}
 			der, err := s.Authority().Issue(&wire.Certify{Holder: h, PublicKey: r.Msg.(*wire.Recertify).PublicKey}, time.Now())
 			return &wire.Recertified{Cluster: srv.id.Cluster, Certificate: der, Authority: s.Authority().Certificate()}, err
 		})
@@ -53,8 +53,8 @@ func TestOnlyAClientThatHasNeverConnectedFollowsASuccessor(t *testing.T) { // I-
 		fresh, running := holding(old.Key("fresh", wire.Rights{})), holding(old.Key("running", wire.Rights{}))
 		fresh.Cluster, running.Cluster = cluster, cluster
 		c := old.client(fresh)
-		if err := follow(c, restored); err != nil || !fresh.Ring.Credential().Holder.ReadOnly {
-			t.Errorf("a new client: %v, rights %+v", err, fresh.Ring.Credential().Holder.Rights)
+		if err := follow(c, restored); err != nil || !fresh.Ring.Credential().Principal.ReadOnly {
+			t.Errorf("a new client: %v, rights %+v", err, fresh.Ring.Credential().Principal.Rights)
 		}
 		if err := old.call(c, &wire.GetAttr{}); err == nil || c.MayFollowSuccessor() {
 			t.Error("a client of the successor can change its cluster again")
@@ -70,7 +70,7 @@ func TestOnlyAClientThatHasNeverConnectedFollowsASuccessor(t *testing.T) { // I-
 func TestASuccessorRefusesTheNodesOfItsPredecessor(t *testing.T) {
 	old := newSite(t, ServerOptions{})
 	restored := newSuccessor(t, successorKeyOf(t, old))
-	node := trust.NewKeyRing(nil, old.Credential(wire.Holder{Kind: wire.HolderNode, Name: "n1"}))
+	node := trust.NewKeyRing(nil, old.Credential(wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}))
 	if err := follow(old.client(holding(node)), restored); !errors.Is(err, ashlar.Auth) {
 		t.Errorf("a node of the old cluster: %v", err)
 	}

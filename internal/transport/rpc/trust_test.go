@@ -197,7 +197,7 @@ func TestACertificateTakesThePlaceOfTheSecretUnnoticed(t *testing.T) {
 	waitFor(t, func() bool { return s.runs.Load() == 1 })
 	old := s.srv.standing()[0]
 	id.Ring.SetCredential(s.Node("a").Credential())
-	waitFor(t, func() bool { p := s.srv.Peers()[0]; return p.Holder.Name == "a" && p.Command == "mount" })
+	waitFor(t, func() bool { p := s.srv.Peers()[0]; return p.Principal.Name == "a" && p.Command == "mount" })
 	close(s.gate)
 	if err := <-done; err != nil {
 		t.Error(err)
@@ -309,7 +309,7 @@ func TestAClientDoesNotFallBackFromTLS(t *testing.T) {
 
 func TestANodeConnectsIfTheSecretIsRetiredDuringItsHandshake(t *testing.T) {
 	s := newSite(t, ServerOptions{})
-	ring, certificate := trust.NewKeyRing(testID.Secret, nil), s.Credential(wire.Holder{Kind: wire.HolderNode, Name: "a"})
+	ring, certificate := trust.NewKeyRing(testID.Secret, nil), s.Credential(wire.Principal{Kind: wire.PrincipalNode, Name: "a"})
 	afterHello := func(hello []byte) []byte {
 		ring.SetCredential(certificate)
 		s.Change(func(t *wire.Trust) { t.SecretRetired = true })

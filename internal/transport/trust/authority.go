@@ -30,9 +30,9 @@ var (
 
 const nodeLife = 365 * 24 * time.Hour
 
-// holderScheme is that of the URI, among the alternative names of a certificate, that is its
-// wire.Holder in base 64.
-const holderScheme = "ashlar-holder-1"
+// principalScheme is that of the URI, among the alternative names of a certificate, that is its
+// wire.Principal in base 64.
+const principalScheme = "ashlar-holder-1"
 
 // IDOf returns the ID of a public key in the form of PKIX. It is never 0.
 func IDOf(publicKey []byte) wire.KeyID {
@@ -162,7 +162,7 @@ func (a *Authority) Issue(m *wire.Certify, now time.Time) ([]byte, error) {
 	if err != nil {
 		return nil, invalid(err)
 	}
-	if h.Kind == wire.HolderNode {
+	if h.Kind == wire.PrincipalNode {
 		template.NotBefore, template.NotAfter = now.Add(-24*time.Hour), now.Add(nodeLife)
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 		for _, host := range m.Hosts {
@@ -181,52 +181,52 @@ func (a *Authority) Issue(m *wire.Certify, now time.Time) ([]byte, error) {
 }
 
 // templateFor returns the template of a client certificate that never expires.
-func templateFor(h wire.Holder) (*x509.Certificate, error) {
+func templateFor(h wire.Principal) (*x509.Certificate, error) {
 	c := wire.Encoder(nil)
 	h.Fields(c)
 	return &x509.Certificate{
 		Subject: pkix.Name{CommonName: h.String()}, NotBefore: beginning, NotAfter: never,
-		URIs:     []*url.URL{{Scheme: holderScheme, Opaque: base64.RawURLEncoding.EncodeToString(c.Bytes())}},
+		URIs:     []*url.URL{{Scheme: principalScheme, Opaque: base64.RawURLEncoding.EncodeToString(c.Bytes())}},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, BasicConstraintsValid: true,
 	}, c.Err()
 }
 
 // members are the kinds of certificates that a cluster accepts from its own authority.
-var members = []wire.HolderKind{wire.HolderNode, wire.HolderKey}
+var members = []wire.PrincipalKind{wire.PrincipalNode, wire.PrincipalKey}
 
 // parseChain parses a certificate, which the certificate of a voucher may follow, and verifies it.
-func parseChain(der [][]byte, authority *x509.Certificate, kinds ...wire.HolderKind) (*x509.Certificate, wire.Holder, error) {
+func parseChain(der [][]byte, authority *x509.Certificate, kinds ...wire.PrincipalKind) (*x509.Certificate, wire.Principal, error) {
 	chain, err := x509.ParseCertificates(slices.Concat(der...))
 	if err != nil || len(chain) == 0 {
-		return nil, wire.Holder{}, refused("the certificate is damaged: %v", err)
+		return nil, wire.Principal{}, refused("the certificate is damaged: %v", err)
 	}
-	h, err := holderOfChain(chain, authority, kinds...)
+	h, err := principalOfChain(chain, authority, kinds...)
 	return chain[0], h, err
 }
 
-// holderOfChain is holderOf, but it also accepts the provisional certificate of a node.
-func holderOfChain(chain []*x509.Certificate, authority *x509.Certificate, kinds ...wire.HolderKind) (wire.Holder, error) {
-	h, err := holderOf(chain[0], authority, kinds...)
-	if err != nil && len(chain) == 2 && !chain[1].IsCA && slices.Contains(kinds, wire.HolderNode) {
-		return vouchedHolder(chain[0], chain[1], authority)
+// principalOfChain is principalOf, but it also accepts the provisional certificate of a node.
+func principalOfChain(chain []*x509.Certificate, authority *x509.Certificate, kinds ...wire.PrincipalKind) (wire.Principal, error) {
+	h, err := principalOf(chain[0], authority, kinds...)
+	if err != nil && len(chain) == 2 && !chain[1].IsCA && slices.Contains(kinds, wire.PrincipalNode) {
+		return vouchedPrincipal(chain[0], chain[1], authority)
 	}
 	return h, err
 }
 
-// holderOf returns whom an authority has given a certificate. It refuses other kinds of holders.
-func holderOf(c, authority *x509.Certificate, kinds ...wire.HolderKind) (wire.Holder, error) {
+// principalOf returns whom an authority has given a certificate. It refuses other kinds of holders.
+func principalOf(c, authority *x509.Certificate, kinds ...wire.PrincipalKind) (wire.Principal, error) {
 	if c.CheckSignatureFrom(authority) != nil {
-		return wire.Holder{}, refused("the certificate was not issued by this cluster's certificate authority")
+		return wire.Principal{}, refused("the certificate was not issued by this cluster's certificate authority")
 	}
-	h, err := decodeHolder(c, kinds...)
+	h, err := decodePrincipal(c, kinds...)
 	h.Authority = authority.Raw
 	return h, err
 }
 
-// decodeHolder returns the holder that a certificate names. Its ID must be that of the public key, so that
+// decodePrincipal returns the holder that a certificate names. Its ID must be that of the public key, so that
 // not even the CA's key can make a certificate pass for a recorded key.
-func decodeHolder(c *x509.Certificate, kinds ...wire.HolderKind) (h wire.Holder, err error) {
-	if len(c.URIs) == 1 && c.URIs[0].Scheme == holderScheme {
+func decodePrincipal(c *x509.Certificate, kinds ...wire.PrincipalKind) (h wire.Principal, err error) {
+	if len(c.URIs) == 1 && c.URIs[0].Scheme == principalScheme {
 		b, err := base64.RawURLEncoding.DecodeString(c.URIs[0].Opaque)
 		d := wire.Decoder(b)
 		if h.Fields(d); err == nil && d.Finish() == nil && slices.Contains(kinds, h.Kind) && h.ID == IDOf(c.RawSubjectPublicKeyInfo) {

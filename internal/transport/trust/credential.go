@@ -15,8 +15,8 @@ import (
 
 // Credential is a key pair with its certificate and that of the authority. It never changes.
 type Credential struct {
-	Holder wire.Holder
-	Key    *KeyPair
+	Principal wire.Principal
+	Key       *KeyPair
 	realm
 	authority *x509.Certificate
 }
@@ -27,7 +27,7 @@ func NewCredential(key *KeyPair, certificate, authority []byte, voucher ...[]byt
 	return newCredential(key, append([][]byte{certificate}, voucher...), authority, members...)
 }
 
-func newCredential(key *KeyPair, chain [][]byte, authority []byte, kinds ...wire.HolderKind) (*Credential, error) {
+func newCredential(key *KeyPair, chain [][]byte, authority []byte, kinds ...wire.PrincipalKind) (*Credential, error) {
 	root, err := x509.ParseCertificate(authority)
 	if err != nil {
 		return nil, errors.New("the CA certificate is damaged")
@@ -39,10 +39,12 @@ func newCredential(key *KeyPair, chain [][]byte, authority []byte, kinds ...wire
 	if !key.private.PublicKey.Equal(leaf.PublicKey) {
 		return nil, errors.New("the certificate does not match the private key")
 	}
-	return &Credential{Holder: h, Key: key, authority: root, realm: realm{
+	return &Credential{Principal: h, Key: key, authority: root, realm: realm{
 		protocol:    protocolAuthority + IDOf(root.RawSubjectPublicKeyInfo).String(),
 		certificate: tls.Certificate{Certificate: chain, PrivateKey: key.private, Leaf: leaf},
-		holder:      func(chain []*x509.Certificate) (wire.Holder, error) { return holderOfChain(chain, root, members...) },
+		principal: func(chain []*x509.Certificate) (wire.Principal, error) {
+			return principalOfChain(chain, root, members...)
+		},
 	}}, nil
 }
 

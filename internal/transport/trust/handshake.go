@@ -29,8 +29,8 @@ const (
 type realm struct {
 	protocol    string
 	certificate tls.Certificate
-	// holder tells who has shown a certificate.
-	holder func([]*x509.Certificate) (wire.Holder, error)
+	// principal tells who has shown a certificate.
+	principal func([]*x509.Certificate) (wire.Principal, error)
 }
 
 // derive returns the key for one use of a secret.
@@ -43,7 +43,7 @@ func derive(secret []byte, use string) []byte {
 }
 
 // sharedRealm is that of those who know a secret: all have the key pair that follows from it.
-func sharedRealm(protocol string, secret []byte, h wire.Holder) *realm {
+func sharedRealm(protocol string, secret []byte, h wire.Principal) *realm {
 	key := ed25519.NewKeyFromSeed(derive(secret, "ashlar tls key 1"))
 	public := key.Public().(ed25519.PublicKey)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: beginning, NotAfter: never}
@@ -54,7 +54,7 @@ func sharedRealm(protocol string, secret []byte, h wire.Holder) *realm {
 	return &realm{
 		protocol:    protocol,
 		certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key},
-		holder: func(chain []*x509.Certificate) (wire.Holder, error) {
+		principal: func(chain []*x509.Certificate) (wire.Principal, error) {
 			if !public.Equal(chain[0].PublicKey) {
 				return h, refused("the peer does not have the same cluster %v", h)
 			}
@@ -85,14 +85,14 @@ func newConfig() *tls.Config {
 
 // Client does the connecting side's handshake on c, and returns who the server is. One that
 // does not speak TLS gives a tls.RecordHeaderError, or the connection's error.
-func (r *KeyRing) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
+func (r *KeyRing) Client(c net.Conn) (*tls.Conn, wire.Principal, error) {
 	if r.FollowsNode() {
 		r.Reload()
 	}
 	var (
 		realms = r.realms(!r.Trust().SecretRetired)
 		chosen *realm
-		server wire.Holder
+		server wire.Principal
 	)
 	if len(realms) == 0 {
 		return nil, server, refused("neither a key nor a cluster secret is configured")
@@ -115,7 +115,7 @@ func (r *KeyRing) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
 			return refused("%w", ErrOtherCluster)
 		}
 		chosen = realms[i]
-		if server, err = chosen.holder(s.PeerCertificates); err == nil && server.Kind == wire.HolderKey {
+		if server, err = chosen.principal(s.PeerCertificates); err == nil && server.Kind == wire.PrincipalKey {
 			return refused("the server is not a cluster node: it presented the client key %s", server.Name)
 		}
 		return err
@@ -124,29 +124,29 @@ func (r *KeyRing) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
 	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &chosen.certificate, nil }
 	t := tls.Client(c, conf)
 	if err := t.Handshake(); err != nil {
-		return nil, wire.Holder{}, err
+		return nil, wire.Principal{}, err
 	}
 	return t, server, nil
 }
 
 // Server does the accepting side's handshake on c, and returns who has connected. That
 // includes those whom Admits refuses, so that they can be told why.
-func (r *KeyRing) Server(c net.Conn) (*tls.Conn, wire.Holder, error) {
-	var client wire.Holder
+func (r *KeyRing) Server(c net.Conn) (*tls.Conn, wire.Principal, error) {
+	var client wire.Principal
 	outer := newConfig()
 	outer.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		m := r.choose(hello.SupportedProtos)
 		conf := newConfig()
 		conf.NextProtos, conf.Certificates = []string{m.protocol}, []tls.Certificate{m.certificate}
 		conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
-			client, err = m.holder(s.PeerCertificates)
+			client, err = m.principal(s.PeerCertificates)
 			return err
 		}
 		return conf, nil
 	}
 	t := tls.Server(c, outer)
 	if err := t.Handshake(); err != nil {
-		return nil, wire.Holder{}, err
+		return nil, wire.Principal{}, err
 	}
 	return t, client, nil
 }
@@ -165,9 +165,9 @@ func (r *KeyRing) choose(offered []string) *realm {
 	if m != nil {
 		return m
 	}
-	m = sharedRealm(protocolUnknown, make([]byte, sha256.Size), wire.Holder{})
-	m.holder = func([]*x509.Certificate) (wire.Holder, error) {
-		return wire.Holder{}, refused("the client presented no credentials that this cluster recognizes")
+	m = sharedRealm(protocolUnknown, make([]byte, sha256.Size), wire.Principal{})
+	m.principal = func([]*x509.Certificate) (wire.Principal, error) {
+		return wire.Principal{}, refused("the client presented no credentials that this cluster recognizes")
 	}
 	if r.Credential() == nil || err != nil {
 		m.protocol = protocolNotYet

@@ -73,7 +73,7 @@ func (r *KeyRing) update(change func(*contents)) {
 
 func (c *contents) setSecret(secret []byte) {
 	if len(secret) > 0 && !bytes.Equal(secret, c.secret) {
-		c.secret, c.shared = secret, sharedRealm(protocolSecret, vault.Parse(secret).Current, wire.Holder{})
+		c.secret, c.shared = secret, sharedRealm(protocolSecret, vault.Parse(secret).Current, wire.Principal{})
 	}
 }
 
@@ -207,11 +207,11 @@ func (r *KeyRing) changed() {
 	}
 }
 
-// Holder returns whose certificate is the first of a chain, if the cluster's authority
+// Principal returns whose certificate is the first of a chain, if the cluster's authority
 // has signed it.
-func (r *KeyRing) Holder(chain [][]byte) (h wire.Holder, err error) {
+func (r *KeyRing) Principal(chain [][]byte) (h wire.Principal, err error) {
 	if len(chain) == 0 {
-		return wire.Holder{}, refused("the peer presented no certificate")
+		return wire.Principal{}, refused("the peer presented no certificate")
 	}
 	err = errNoCertificate
 	for _, c := range r.now.Load().credentials {
@@ -224,18 +224,18 @@ func (r *KeyRing) Holder(chain [][]byte) (h wire.Holder, err error) {
 
 // Admits tells whether a holder may be at the other end of a connection with addr,
 // host:port, and otherwise why not, as an ashlar.Auth.
-func (r *KeyRing) Admits(h *wire.Holder, addr string) error { return Admits(r.Trust(), h, addr) }
+func (r *KeyRing) Admits(h *wire.Principal, addr string) error { return Admits(r.Trust(), h, addr) }
 
 // Admits is KeyRing.Admits of a key ring that knows t.
-func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
+func Admits(t *wire.Trust, h *wire.Principal, addr string) error {
 	_, revoked := slices.BinarySearch(t.Revoked, h.ID)
 	if h.Provisional != 0 && !revoked {
 		_, revoked = slices.BinarySearch(t.Revoked, h.Provisional)
 	}
 	switch {
-	case h.Kind == wire.HolderSecret && t.SecretRetired:
+	case h.Kind == wire.PrincipalSecret && t.SecretRetired:
 		return refused("the cluster secret was retired; a client needs a key from `ashlar key create`, and a node needs `ashlar node join` with a token from `ashlar node token`")
-	case revoked && h.Kind == wire.HolderNode:
+	case revoked && h.Kind == wire.PrincipalNode:
 		return refused("the certificate of node %s was revoked; run `ashlar node join TOKEN` on that node to get a new one", h.Name)
 	case revoked && slices.Contains(t.Expired, h.ID):
 		return refused("key %s has expired; ask an administrator for a new key from `ashlar key create`", h.Name)

@@ -103,7 +103,7 @@ func Parse(text []byte) (*Credential, *wire.Trust, error) {
 	return s.Credentials[0], s.Trust, nil
 }
 
-func parse(text []byte, kinds ...wire.HolderKind) (*Stored, error) {
+func parse(text []byte, kinds ...wire.PrincipalKind) (*Stored, error) {
 	var rest []byte
 	begun := bytes.Count(text, []byte("-----BEGIN "))
 	for line := range bytes.Lines(textenc.Decode(text)) {

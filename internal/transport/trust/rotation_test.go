@@ -15,7 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-var node1 = wire.Holder{Kind: wire.HolderNode, Name: "n1"}
+var node1 = wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}
 
 // rotating returns a node in the second phase of a rotation from old to next.
 func rotating(old, next *trusttest.Cluster) *trust.KeyRing {
@@ -34,7 +34,7 @@ func finish(r *trust.KeyRing) {
 	r.SetTrust(&t)
 }
 
-func connect(client, server *trust.KeyRing) (wire.Holder, error) {
+func connect(client, server *trust.KeyRing) (wire.Principal, error) {
 	return serve(server, func(c net.Conn) { _, _, _ = client.Client(c) })
 }
 
@@ -118,14 +118,14 @@ func TestAProvisionalCertificateIsAsValidAsItsVoucher(t *testing.T) {
 		t.Error("a provisional certificate has vouched")
 	}
 	web := *c.Key("web", wire.Rights{Admin: true}).Credential()
-	web.Holder.Kind = wire.HolderNode // as a modified client could
+	web.Principal.Kind = wire.PrincipalNode // as a modified client could
 	if _, err := vouched(&web, "n4"); err == nil {
 		t.Error("a client key has vouched")
 	}
 }
 
 func TestARestartedNodeLearnsWhichKeysHaveExpired(t *testing.T) {
-	web := wire.Holder{Kind: wire.HolderKey, ID: 7, Name: "web"}
+	web := wire.Principal{Kind: wire.PrincipalKey, ID: 7, Name: "web"}
 	r := trust.NewKeyRing(secret, nil)
 	r.Restore(&trust.Stored{Trust: &wire.Trust{Version: 2, Revoked: []wire.KeyID{web.ID}}})
 	r.SetTrust(&wire.Trust{Version: 2, Revoked: []wire.KeyID{web.ID}, Expired: []wire.KeyID{web.ID}})

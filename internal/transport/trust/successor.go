@@ -27,7 +27,7 @@ func (a *Authority) SuccessorKey() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	template, err := templateFor(wire.Holder{Kind: wire.HolderSuccessor, ID: IDOf(key.Public), Name: "successor"})
+	template, err := templateFor(wire.Principal{Kind: wire.PrincipalSuccessor, ID: IDOf(key.Public), Name: "successor"})
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (a *Authority) SuccessorKey() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := newCredential(key, [][]byte{der}, a.Certificate(), wire.HolderSuccessor)
+	c, err := newCredential(key, [][]byte{der}, a.Certificate(), wire.PrincipalSuccessor)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func SameCluster(a, b []byte) bool {
 }
 
 func parseSuccessorKey(text []byte) (*Credential, error) {
-	s, err := parse(text, wire.HolderSuccessor)
+	s, err := parse(text, wire.PrincipalSuccessor)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func CheckSuccessorKey(text []byte) (wire.KeyID, error) {
 	return c.authorityID(), nil
 }
 
-// AcceptPredecessors lets the client keys of predecessors connect, as [wire.HolderPredecessorKey]. find
+// AcceptPredecessors lets the client keys of predecessors connect, as [wire.PrincipalPredecessorKey]. find
 // returns the successor key from an authority, or nil if the cluster has none. It runs during a handshake.
 func (r *KeyRing) AcceptPredecessors(find func(authority wire.KeyID) ([]byte, error)) {
 	r.findSuccessorKey.Store(&find)
@@ -92,11 +92,11 @@ func (r *KeyRing) predecessor(offered []string) (*realm, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &realm{protocol: offered[0], certificate: c.certificate, holder: func(chain []*x509.Certificate) (wire.Holder, error) {
+	return &realm{protocol: offered[0], certificate: c.certificate, principal: func(chain []*x509.Certificate) (wire.Principal, error) {
 		leaf := chain[0]
 		// The predecessor's authority decides neither the ID nor the rights.
-		h, err := holderOf(leaf, c.authority, wire.HolderKey)
-		return wire.Holder{Kind: wire.HolderPredecessorKey, ID: IDOf(leaf.RawSubjectPublicKeyInfo), Name: h.Name}, err
+		h, err := principalOf(leaf, c.authority, wire.PrincipalKey)
+		return wire.Principal{Kind: wire.PrincipalPredecessorKey, ID: IDOf(leaf.RawSubjectPublicKeyInfo), Name: h.Name}, err
 	}}, nil
 }
 
@@ -106,7 +106,7 @@ func PredecessorKeyID(successorKey, certificate []byte) (wire.KeyID, error) {
 	if err != nil {
 		return 0, err
 	}
-	leaf, _, err := parseChain([][]byte{certificate}, c.authority, wire.HolderKey)
+	leaf, _, err := parseChain([][]byte{certificate}, c.authority, wire.PrincipalKey)
 	if err != nil {
 		return 0, err
 	}
@@ -117,8 +117,8 @@ func PredecessorKeyID(successorKey, certificate []byte) (wire.KeyID, error) {
 func (c *Credential) SuccessorKeyRing() *KeyRing {
 	other := *c
 	other.protocol = protocolSuccessor + c.authorityID().String()
-	other.holder = func(chain []*x509.Certificate) (wire.Holder, error) {
-		return holderOf(chain[0], c.authority, wire.HolderSuccessor)
+	other.principal = func(chain []*x509.Certificate) (wire.Principal, error) {
+		return principalOf(chain[0], c.authority, wire.PrincipalSuccessor)
 	}
 	return NewKeyRing(nil, &other)
 }

@@ -51,7 +51,7 @@ func ParseToken(s string) (*wire.Token, error) {
 
 func tokenRealm(t *wire.Token) (*realm, wire.KeyID) {
 	id := IDOf(derive(t.Secret[:], "ashlar token name 1"))
-	return sharedRealm(protocolToken+id.String(), t.Secret[:], wire.Holder{Kind: wire.HolderToken, ID: id}), id
+	return sharedRealm(protocolToken+id.String(), t.Secret[:], wire.Principal{Kind: wire.PrincipalToken, ID: id}), id
 }
 
 // TokenKeyRing returns the key ring of who has nothing but a token.

@@ -28,7 +28,7 @@ func must[T any](v T, err error) T {
 }
 
 // serve has a key ring accept the connection that dial is given.
-func serve(server *trust.KeyRing, dial func(net.Conn)) (wire.Holder, error) {
+func serve(server *trust.KeyRing, dial func(net.Conn)) (wire.Principal, error) {
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer ln.Close()
 	done := make(chan struct{})
@@ -72,7 +72,7 @@ func TestWhoKnowsWhom(t *testing.T) {
 		"a server with the retired secret": {retired.Node("n1"), fresh, "", ashlar.NotReady},
 		"nothing":                          {trust.NewKeyRing(nil, nil), n1, "", ashlar.Auth},
 	} {
-		var server wire.Holder
+		var server wire.Principal
 		var refusal error
 		client, err := serve(test.server, func(c net.Conn) { _, server, refusal = test.client.Client(c) })
 		if !errors.Is(refusal, test.refusal) || (err == nil) != (test.refusal == nil) {
@@ -107,7 +107,7 @@ func TestWhoIsAdmitted(t *testing.T) {
 	c := trusttest.New(t, secret)
 	n1 := c.Node("n1")
 	web := c.Key("web", wire.Rights{From: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fe80::/64")}})
-	h := &web.Credential().Holder
+	h := &web.Credential().Principal
 	for addr, want := range map[string]bool{"10.1.2.3:1": true, "[::ffff:10.1.2.3]:1": true, "[fe80::1%eth0]:1": true, "11.1.2.3:1": false, "pipe": false} {
 		if err := n1.Admits(h, addr); (err == nil) != want {
 			t.Errorf("from %s: %v", addr, err)
@@ -117,7 +117,7 @@ func TestWhoIsAdmitted(t *testing.T) {
 	c.Revoke(web)
 	c.Change(func(t *wire.Trust) { t.SecretRetired = true })
 	n1.SetTrust(before) // an answer that comes late
-	for _, h := range []*wire.Holder{h, {}} {
+	for _, h := range []*wire.Principal{h, {}} {
 		if err := n1.Admits(h, "10.1.2.3:1"); !errors.Is(err, ashlar.Auth) {
 			t.Errorf("%v: %v", h, err)
 		}
@@ -128,7 +128,7 @@ func TestDatesAreForOthers(t *testing.T) {
 	a, hosts := must(trust.NewAuthority(ashlar.ClusterID{1})), []string{"nas.example", "192.0.2.1"}
 	issue := func(at time.Time) *trust.Credential {
 		key := must(trust.NewKeyPair())
-		q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n"}, PublicKey: key.Public, Hosts: hosts}
+		q := &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n"}, PublicKey: key.Public, Hosts: hosts}
 		return must(trust.NewCredential(key, must(a.Issue(q, at)), a.Certificate()))
 	}
 	now := time.Now()
@@ -167,7 +167,7 @@ func TestTextsAreReadAsPeopleSaveThem(t *testing.T) {
 	text := string(must(n1.Credential().Text(n1.Trust())))
 	for _, s := range []string{text, "\ufeff" + strings.ReplaceAll(text, "\n", " \r\n  "), strings.TrimSpace(text)} {
 		c, got, err := trust.Parse([]byte(s))
-		if err != nil || c.Holder.ID != n1.Credential().Holder.ID || !bytes.Equal(got.GrantKey, n1.Trust().GrantKey) {
+		if err != nil || c.Principal.ID != n1.Credential().Principal.ID || !bytes.Equal(got.GrantKey, n1.Trust().GrantKey) {
 			t.Errorf("%q: %v", s, err)
 		}
 	}
@@ -197,14 +197,14 @@ func FuzzParse(f *testing.F) {
 	f.Add(must(rotating(trusttest.New(f, secret), trusttest.New(f, secret)).Stored().Text()))
 	f.Add(must(must(vouched(n1.Credential(), "n2")).Text(nil)))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if h, err := n1.Holder([][]byte{text}); err == nil && h.Name != "n1" {
+		if h, err := n1.Principal([][]byte{text}); err == nil && h.Name != "n1" {
 			t.Errorf("nobody signed %v", h)
 		}
 		c, state, err := trust.Parse(text)
 		if err != nil {
 			return
 		}
-		if again, _, err := trust.Parse(must(c.Text(state))); err != nil || !reflect.DeepEqual(again.Holder, c.Holder) {
+		if again, _, err := trust.Parse(must(c.Text(state))); err != nil || !reflect.DeepEqual(again.Principal, c.Principal) {
 			t.Errorf("not read again: %v", err)
 		}
 	})

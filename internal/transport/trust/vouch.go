@@ -17,14 +17,14 @@ import (
 // Vouch returns a provisional certificate for a node, and the voucher's own certificate. Both are DER.
 func (c *Credential) Vouch(name string, publicKey []byte) (certificate, voucher []byte, err error) {
 	invalid := func(err error) error { return ashlar.E("vouch for node", ashlar.Invalid, name, err) }
-	if c.Holder.Kind != wire.HolderNode || c.Provisional() {
+	if c.Principal.Kind != wire.PrincipalNode || c.Provisional() {
 		return nil, nil, invalid(errors.New("only a node with a certificate from the CA can vouch"))
 	}
 	public, err := parsePublicKey(publicKey)
 	if err != nil {
 		return nil, nil, invalid(err)
 	}
-	template, err := templateFor(wire.Holder{Kind: wire.HolderNode, ID: IDOf(publicKey), Name: name})
+	template, err := templateFor(wire.Principal{Kind: wire.PrincipalNode, ID: IDOf(publicKey), Name: name})
 	if err != nil {
 		return nil, nil, invalid(err)
 	}
@@ -36,16 +36,16 @@ func (c *Credential) Vouch(name string, publicKey []byte) (certificate, voucher 
 // Provisional reports whether a node has signed the certificate, instead of the CA.
 func (c *Credential) Provisional() bool { return len(c.certificate.Certificate) > 1 }
 
-// vouchedHolder verifies a provisional certificate.
-func vouchedHolder(leaf, voucher, authority *x509.Certificate) (wire.Holder, error) {
-	by, err := holderOf(voucher, authority, wire.HolderNode)
+// vouchedPrincipal verifies a provisional certificate.
+func vouchedPrincipal(leaf, voucher, authority *x509.Certificate) (wire.Principal, error) {
+	by, err := principalOf(voucher, authority, wire.PrincipalNode)
 	if err != nil {
-		return wire.Holder{}, err
+		return wire.Principal{}, err
 	}
 	if voucher.CheckSignature(leaf.SignatureAlgorithm, leaf.RawTBSCertificate, leaf.Signature) != nil {
-		return wire.Holder{}, refused("the provisional certificate was not signed by node %s", by.Name)
+		return wire.Principal{}, refused("the provisional certificate was not signed by node %s", by.Name)
 	}
-	h, err := decodeHolder(leaf, wire.HolderNode)
+	h, err := decodePrincipal(leaf, wire.PrincipalNode)
 	by.Name, by.Provisional = h.Name, IDOf(leaf.RawSubjectPublicKeyInfo)
 	return by, err
 }

@@ -38,7 +38,7 @@ type Config struct {
 	Clock   clock.Clock
 	Logger  *slog.Logger
 	// OpenFile enables direct reads of chunks on this machine. It may be nil.
-	OpenFile func(name string, m *wire.FilesBeside) (object.ChunkFile, error)
+	OpenFile func(name string, m *wire.DirectFiles) (object.ChunkFile, error)
 	// ObjectLifetime replaces wire.ObjectLifetime unless it is 0.
 	ObjectLifetime time.Duration
 }

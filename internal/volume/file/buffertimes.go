@@ -15,7 +15,7 @@ import (
 // must be new, uncommitted, and under an exclusive lease.
 func (fs *FS) bufferTimes(ctx context.Context, i *inode, m *wire.SetAttr) (bool, error) {
 	const now = wire.SetAtimeNow | wire.SetMtimeNow
-	if !fs.o.WriteBehind || m.Valid == 0 || m.Valid&^(wire.SetBehind|now) != 0 || fs.Holds(i.id) != wire.LeaseExclusive {
+	if !fs.o.WriteBehind || m.Valid == 0 || m.Valid&^(wire.SetDeferredTimes|now) != 0 || fs.Holds(i.id) != wire.LeaseExclusive {
 		return false, nil
 	}
 	t, end, err := fs.useIn(ctx, i, metacache.Demand{Mode: wire.LeaseExclusive})

@@ -124,7 +124,7 @@ func (r *headrooms) ample(s scope) bool {
 }
 
 // set stores the leader's reply to a request that was sent when the given amounts were taken.
-func (r *headrooms) set(s scope, reply wire.Room, taken [levels]uint64) {
+func (r *headrooms) set(s scope, reply wire.FreeSpace, taken [levels]uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.byOwner, r.checked = reply.ByOwner, time.Now()

@@ -111,7 +111,7 @@ func TestAChownDoesNotGiveTheOldOwnerTheRoomOfTheNewOne(t *testing.T) {
 		return errors.Join(err, other.SyncNames(ctx))
 	})
 	cl.SetFault(func(op string) error {
-		if op == "GetRoom" {
+		if op == "GetFreeSpace" {
 			return chown()
 		}
 		return nil

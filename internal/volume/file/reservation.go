@@ -10,7 +10,7 @@ import (
 )
 
 // A close with write-behind reports success, so the data must fit whatever other clients write meanwhile.
-// Every disk keeps spare space, and the leader reserves a part of it for each client (wire.GetAllowance).
+// Every disk keeps spare space, and the leader reserves a part of it for each client (wire.GetSpaceReservation).
 // A close that exceeds the reservation waits for its data.
 //
 // Quotas do not refuse a closed file (wire.CommitClosed). Instead, closes wait when a quota is nearly
@@ -106,8 +106,8 @@ func (b *writeBehind) askLocked() <-chan struct{} {
 		defer close(asked)
 		ctx, cancel := b.fs.work.Context()
 		defer cancel()
-		var r wire.AllowanceReply
-		err := b.fs.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetAllowance{Inode: b.fs.Root()}, &r)
+		var r wire.SpaceReservation
+		err := b.fs.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetSpaceReservation{Inode: b.fs.Root()}, &r)
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		a.asked = nil

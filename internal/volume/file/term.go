@@ -33,7 +33,7 @@ func (fs *FS) useIn(ctx context.Context, i *inode, a metacache.Demand) (t *term,
 	for {
 		t = fs.term.Load() // before the session's lease is looked at
 		end, err = i.use(ctx, a)
-		if a := masterconn.ActingIn(ctx); err == nil && a != nil && a.Host != fs.o.Meta.Session() {
+		if a := masterconn.ActingIn(ctx); err == nil && a != nil && a.Gateway != fs.o.Meta.Session() {
 			end()
 			return nil, nil, metacache.ErrSessionExpired // the tenant may have gone on elsewhere
 		}

@@ -8,14 +8,14 @@ import (
 // unsaved is what was written to a file here and is not committed. inode.mu guards it.
 type unsaved struct {
 	changed  bool
-	end      uint64      // of the furthest write
-	there    uint64      // end of the furthest in the object
-	flushed  uint64      // end at the start of the last finished flush: no earlier write is missing below it
-	mtime    int64       // of the last
-	seq      uint64      // counts writes
-	set      wire.Behind // times set here
-	aging    bool        // the flush timer is set
-	reserved uint64      // of the reservation: it was closed, and is not written
+	end      uint64             // of the furthest write
+	there    uint64             // end of the furthest in the object
+	flushed  uint64             // end at the start of the last finished flush: no earlier write is missing below it
+	mtime    int64              // of the last
+	seq      uint64             // counts writes
+	set      wire.DeferredTimes // times set here
+	aging    bool               // the flush timer is set
+	reserved uint64             // of the reservation: it was closed, and is not written
 
 	// torn says that something from tornAt on could not be written: the size that is
 	// committed does not go beyond, until somebody who was told writes on.

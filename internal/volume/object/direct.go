@@ -263,8 +263,8 @@ func (s *Store) requestFile(b *directFile, addr string, a wire.Address) (asked b
 		defer b.asking.Store(false)
 		ctx, cancel := context.WithTimeout(s.ctx, fetchTimeout)
 		defer cancel()
-		r := new(wire.FilesBeside)
-		err := s.rpc.Call(ctx, addr, &wire.ReadBeside{Address: a}, r)
+		r := new(wire.DirectFiles)
+		err := s.rpc.Call(ctx, addr, &wire.ReadDirect{Address: a}, r)
 		if err != nil && ashlar.KindOf(err).Retryable() {
 			b.reads.Store(0)
 			return
@@ -279,7 +279,7 @@ func (s *Store) requestFile(b *directFile, addr string, a wire.Address) (asked b
 }
 
 // openDirect opens the file that a primary told of; false if it is of another machine.
-func (s *Store) openDirect(b *directFile, addr string, a wire.Address, r *wire.FilesBeside) bool {
+func (s *Store) openDirect(b *directFile, addr string, a wire.Address, r *wire.DirectFiles) bool {
 	x := &s.directFiles
 	page := x.visit(addr, r)
 	if page == nil {
@@ -318,7 +318,7 @@ func (b *directFile) close(x *directFiles) {
 }
 
 // visit returns the page of a primary, nil if it can not be had.
-func (x *directFiles) visit(addr string, r *wire.FilesBeside) *primaryPage {
+func (x *directFiles) visit(addr string, r *wire.DirectFiles) *primaryPage {
 	if r.Slot >= localread.SlotsMax {
 		return nil
 	}

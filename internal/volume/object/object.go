@@ -115,7 +115,7 @@ type Options struct {
 	Logger *slog.Logger
 	// OpenFile opens the file of a chunk that is on this machine, by a name that another
 	// process has told. Without it every chunkserver is asked for what is read.
-	OpenFile func(name string, m *wire.FilesBeside) (ChunkFile, error)
+	OpenFile func(name string, m *wire.DirectFiles) (ChunkFile, error)
 }
 
 // Store reads and writes objects under one session.
@@ -131,7 +131,7 @@ type Store struct {
 	doubted     atomic.Int64  // the clock.Time when a write was last given up, or done again
 	directFiles directFiles
 
-	openFile func(name string, m *wire.FilesBeside) (ChunkFile, error)
+	openFile func(name string, m *wire.DirectFiles) (ChunkFile, error)
 
 	mu       sync.Mutex
 	closed   bool

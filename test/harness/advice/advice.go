@@ -3,7 +3,7 @@
 // A test causes a problem, waits until the status reports it, follows the advice as it is printed,
 // and waits until the cluster is healthy:
 //
-//	problem := admin.Problem(wire.RiskRepairPaused, "pool default")
+//	problem := admin.Problem(wire.ProblemRepairPaused, "pool default")
 //	admin.Follow(problem.Next)
 //	admin.Healthy()
 //
@@ -52,11 +52,11 @@ var spaceWarnings = []string{"pool_filling", "disk_filling"}
 
 // Problem waits until the status has a problem of a kind, and returns it. The regular expression
 // pattern must match the problem's summary and advice, which are joined by a newline.
-func (a *Administrator) Problem(kind, pattern string) (found report.Risk) {
+func (a *Administrator) Problem(kind, pattern string) (found report.Problem) {
 	re := regexp.MustCompile(pattern)
 	a.awaited = append(a.awaited, kind)
 	a.await(fmt.Sprintf("a problem %s that matches %q", kind, pattern), func(s *report.Status) bool {
-		i := slices.IndexFunc(s.Problems, func(p report.Risk) bool { return p.Kind == kind && re.MatchString(p.What+"\n"+p.Next) })
+		i := slices.IndexFunc(s.Problems, func(p report.Problem) bool { return p.Kind == kind && re.MatchString(p.What+"\n"+p.Next) })
 		if i >= 0 {
 			found = s.Problems[i]
 		}
@@ -93,7 +93,7 @@ func (a *Administrator) Healthy(tolerated ...string) {
 	}
 	a.await("a healthy cluster", func(s *report.Status) bool {
 		return s.Health == "ok" && s.Redundant &&
-			!slices.ContainsFunc(s.Problems, func(p report.Risk) bool { return !slices.Contains(tolerated, p.Kind) })
+			!slices.ContainsFunc(s.Problems, func(p report.Problem) bool { return !slices.Contains(tolerated, p.Kind) })
 	})
 }
 

@@ -102,7 +102,7 @@ func TestAStoppedNodeOfAColdTierIsOneProblemAndOneAlert(t *testing.T) {
 	c.Eventually("the webhook is told of the node", func() bool { return slices.Contains(keys(), "node/"+node) })
 	all := told()
 	problems := all[slices.IndexFunc(all, func(i alert.Item) bool { return i.Key == "node/"+node })].Problems
-	if got := keys(); len(got) != 2 || problems[0].Node != node || !slices.ContainsFunc(problems, func(p report.Risk) bool { return p.Kind == "shards_degraded" }) {
+	if got := keys(); len(got) != 2 || problems[0].Node != node || !slices.ContainsFunc(problems, func(p report.Problem) bool { return p.Kind == "shards_degraded" }) {
 		t.Errorf("the webhook is told of %q, and the node's problems are %+v", got, problems)
 	}
 }

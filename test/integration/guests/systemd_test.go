@@ -104,7 +104,7 @@ func firstNode(t *testing.T) *cluster {
 	n1, err := harness.StartProcess(exec.Command(c.Binary, "serve", "--config", filepath.Join(c.Dir, "ashlar.toml")), filepath.Join(c.Dir, "n1.log"))
 	c.Check(err)
 	t.Cleanup(func() { n1.Stop(syscall.SIGKILL) })
-	c.Admin().Problem(wire.RiskGroupsOneCopy, "") // the groups are serving, and wait for the guest
+	c.Admin().Problem(wire.ProblemGroupsOneCopy, "") // the groups are serving, and wait for the guest
 	c.Ashlar("volume", "create", "main")
 	return c
 }

@@ -27,6 +27,6 @@ func TestAdviceForExposedClaimsLeadsToAHealthyCluster(t *testing.T) {
 
 	a := c.Admin()
 	c.Ashlar("export", "add", "main:/", "--to", "192.0.0.0/16")
-	a.Follow(a.Problem(wire.RiskClaimsExposed, "shared claims in main:/").Next)
+	a.Follow(a.Problem(wire.ProblemClaimsExposed, "shared claims in main:/").Next)
 	a.Healthy()
 }

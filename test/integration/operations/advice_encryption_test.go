@@ -33,9 +33,9 @@ func TestAdviceForEncryptionLeadsToAHealthyCluster(t *testing.T) {
 	note := filepath.Join(cache, "ashlar/encrypted-mounts", url.PathEscape(disks[0].Path))
 	f.Check(os.MkdirAll(filepath.Dir(note), 0o755))
 	f.Check(os.WriteFile(note, nil, 0o644))
-	a.Problem(wire.RiskEncryptionLocked, "on n1 is locked.*noted in")
+	a.Problem(wire.ProblemEncryptionLocked, "on n1 is locked.*noted in")
 	f.Check(os.Remove(note))
-	a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
+	a.Healthy(wire.ProblemMastersCount, wire.ProblemPoolOneReplica)
 
 	if _, err := f.Try("encryption", "require"); err == nil || !strings.Contains(err.Error(), "cannot require") {
 		t.Fatalf("requiring encryption on plain storage: %v", err)
@@ -45,6 +45,6 @@ func TestAdviceForEncryptionLeadsToAHealthyCluster(t *testing.T) {
 	defer conn.Close()
 	// This is the state after a restore on other machines.
 	f.Check(state.Change(f.Ctx, conn, wire.EncryptionDocument, func(s *wire.EncryptionSettings) { s.Required = true }))
-	a.Follow(a.Problem(wire.RiskEncryptionMissing, "the data directory.*\nput it on LUKS").Next)
-	a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
+	a.Follow(a.Problem(wire.ProblemEncryptionMissing, "the data directory.*\nput it on LUKS").Next)
+	a.Healthy(wire.ProblemMastersCount, wire.ProblemPoolOneReplica)
 }

@@ -17,10 +17,10 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 
 	d.step("a machine loses power and returns", func() {
 		n3.PowerOff()
-		d.Follow(d.Problem(wire.RiskNodeDown, "n3 .*\nstart the node; otherwise re-replication").Next, "why node")
-		d.Problem(wire.RiskMasterDown, "n3 .*\nstart the node")
-		d.Problem(wire.RiskMastersNoSpare, "start the other masters")
-		d.Follow(d.Problem(wire.RiskGroupsOneCopy, "waiting for node n3 to return, or for the pool's repair-after").Next, "why pg")
+		d.Follow(d.Problem(wire.ProblemNodeDown, "n3 .*\nstart the node; otherwise re-replication").Next, "why node")
+		d.Problem(wire.ProblemMasterDown, "n3 .*\nstart the node")
+		d.Problem(wire.ProblemMastersNoSpare, "start the other masters")
+		d.Follow(d.Problem(wire.ProblemGroupsOneCopy, "waiting for node n3 to return, or for the pool's repair-after").Next, "why pg")
 		n3.PowerOn()
 		n3.Serve()
 		d.Healthy()
@@ -28,7 +28,7 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 	d.step("two of three masters are down", func() {
 		n2.Node.Stop(syscall.SIGKILL)
 		n3.Node.Stop(syscall.SIGKILL)
-		d.Problem(wire.RiskNoLeader, "1 of 3 masters respond.*\nstart n2, n3")
+		d.Problem(wire.ProblemNoLeader, "1 of 3 masters respond.*\nstart n2, n3")
 		n2.Serve()
 		n3.Serve()
 		d.Healthy()
@@ -37,7 +37,7 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 		for _, m := range d.nodes {
 			m.Node.Stop(syscall.SIGKILL)
 		}
-		d.Problem(wire.RiskNoLeader, "none of the 3 known masters responds")
+		d.Problem(wire.ProblemNoLeader, "none of the 3 known masters responds")
 		for _, m := range d.nodes {
 			m.Serve()
 		}
@@ -51,16 +51,16 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 			n2.Sh("ip route %s blackhole %s", verb, n3.IP())
 		}
 		blackholes("add")
-		desk.Admin().Problem(wire.RiskNoLeader, "they have no leader\n.*if they can reach each other")
+		desk.Admin().Problem(wire.ProblemNoLeader, "they have no leader\n.*if they can reach each other")
 		blackholes("del")
 	})
 	d.step("no disk is left for a third replica", func() {
 		n1.Sh("ashlar pool set default --replicas 3 --repair-after 1s --repair-bandwidth 64KiB")
-		d.Problem(wire.RiskGroupsDegraded, "repair is in progress")
+		d.Problem(wire.ProblemGroupsDegraded, "repair is in progress")
 		n1.Sh("ashlar pool set default --repair-bandwidth default")
 		d.Healthy()
 		n3.Stop()
-		d.Problem(wire.RiskGroupsDegraded, "waiting for node n3 to return, or for a replacement disk")
+		d.Problem(wire.ProblemGroupsDegraded, "waiting for node n3 to return, or for a replacement disk")
 		n3.Serve()
 		d.Healthy()
 		n1.Sh("ashlar pool set default --replicas 2 --repair-after 10m --force")
@@ -68,29 +68,29 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 	d.step("writes need two replicas, and one is down", func() {
 		n1.Sh("ashlar pool set default --write-min 2")
 		n3.Stop()
-		d.Follow(d.Problem(wire.RiskGroupsReadOnly, "bring back node n3, or lower write-min").Next, "pool set")
+		d.Follow(d.Problem(wire.ProblemGroupsReadOnly, "bring back node n3, or lower write-min").Next, "pool set")
 		d.rewrite()
 		n3.Serve()
-		d.Problem(wire.RiskPoolExposed, "confirm that with --replicas 2")
-		d.Healthy(wire.RiskPoolExposed)
+		d.Problem(wire.ProblemPoolExposed, "confirm that with --replicas 2")
+		d.Healthy(wire.ProblemPoolExposed)
 		n1.Sh("ashlar pool set default --replicas 2")
 	})
 	d.step("repair is paused while a node returns", func() {
 		n1.Sh("ashlar repair pause")
 		n3.Stop()
-		d.Problem(wire.RiskNodeDown, "not re-replicated, because repair of pool default is paused")
+		d.Problem(wire.ProblemNodeDown, "not re-replicated, because repair of pool default is paused")
 		d.rewrite()
 		n3.Serve()
-		d.Follow(d.Problem(wire.RiskGroupsOneCopy, "repair is paused").Next, "repair resume")
+		d.Follow(d.Problem(wire.ProblemGroupsOneCopy, "repair is paused").Next, "repair resume")
 		d.Healthy()
 		n1.Sh("ashlar repair pause")
-		d.Follow(d.Problem(wire.RiskRepairPaused, "").Next)
+		d.Follow(d.Problem(wire.ProblemRepairPaused, "").Next)
 		d.Healthy()
 	})
 	d.step("the pool has more replicas than there are nodes", func() {
 		n1.Sh("ashlar pool set default --replicas 4 --labels late") // a pool without disks is not checked
 		n1.Sh("for disk in 1 2 3; do ashlar disk set $disk --labels late; done")
-		why := d.Follow(d.Problem(wire.RiskGroupsDegraded, "waiting for a suitable disk").Next, "why pg")
+		why := d.Follow(d.Problem(wire.ProblemGroupsDegraded, "waiting for a suitable disk").Next, "why pg")
 		d.Follow(why, "pool set")
 		d.Healthy()
 		n1.Sh("ashlar pool set default --replicas 2 --labels '' --force")
@@ -108,7 +108,7 @@ func TestAdviceForLostNodesLeadsToAHealthyCluster(t *testing.T) {
 		for _, m := range pair {
 			m.PowerOff()
 		}
-		d.Follow(d.Problem(wire.RiskGroupsUnavailable, "waiting for node n[2-5]").Next, "why pg")
+		d.Follow(d.Problem(wire.ProblemGroupsUnavailable, "waiting for node n[2-5]").Next, "why pg")
 		for _, m := range pair {
 			m.PowerOn()
 			m.Serve()
@@ -120,8 +120,8 @@ func TestAdviceForLostNodesLeadsToAHealthyCluster(t *testing.T) {
 		d.Healthy()
 		n4.PowerOff()
 		n5.PowerOff()
-		d.Follow(d.Problem(wire.RiskNodeDown, "n5 .*\n.*permanently lost").Next)
-		d.Follow(d.Problem(wire.RiskNodeDown, "n4 .*\n.*permanently lost").Next)
+		d.Follow(d.Problem(wire.ProblemNodeDown, "n5 .*\n.*permanently lost").Next)
+		d.Follow(d.Problem(wire.ProblemNodeDown, "n4 .*\n.*permanently lost").Next)
 		d.Healthy()
 	})
 	d.checkData()
@@ -140,8 +140,8 @@ func TestAdviceForImpairedNodesLeadsToAHealthyCluster(t *testing.T) {
 			if m != a && m != b {
 				m.Sh("mkdir /tmp/new; for i in $(seq 32); do echo >/tmp/new/$i; done; ashlar fs cp -r /tmp/new main:/")
 				admin := m.Admin()
-				admin.Follow(admin.Problem(wire.RiskNodeUnreached, "check the network").Next)
-				admin.Problem(wire.RiskGroupsOneCopy, "when the nodes can reach each other again")
+				admin.Follow(admin.Problem(wire.ProblemNodeUnreached, "check the network").Next)
+				admin.Problem(wire.ProblemGroupsOneCopy, "when the nodes can reach each other again")
 			}
 		}
 		a.Sh("ip route del blackhole %s", b.IP())
@@ -150,17 +150,17 @@ func TestAdviceForImpairedNodesLeadsToAHealthyCluster(t *testing.T) {
 	d.step("a clock is behind", func() {
 		m := d.followers()[0]
 		m.Inject("clock -1h")
-		d.Problem(wire.RiskClockSkew, m.Name+" is .* behind .*\n.*check NTP")
+		d.Problem(wire.ProblemClockSkew, m.Name+" is .* behind .*\n.*check NTP")
 		m.Inject()
 		d.Healthy()
 	})
 	d.step("a data directory fills up", func() {
 		m := d.followers()[0]
 		m.Inject("disk " + dataDir + " free 10MiB")
-		d.Problem(wire.RiskNodeRoom, m.Name+" .*\nfree some space")
+		d.Problem(wire.ProblemNodeRoom, m.Name+" .*\nfree some space")
 		m.Inject("disk " + dataDir + "/master full")
 		d.rewrite()
-		d.Problem(wire.RiskMasterStopped, m.Name+" .*\nthe master retries automatically")
+		d.Problem(wire.ProblemMasterStopped, m.Name+" .*\nthe master retries automatically")
 		m.Inject()
 		d.Healthy()
 	})
@@ -168,7 +168,7 @@ func TestAdviceForImpairedNodesLeadsToAHealthyCluster(t *testing.T) {
 		m := d.followers()[0]
 		m.Inject("disk " + dataDir + "/master any stall 10m")
 		d.rewrite()
-		d.Problem(wire.RiskMasterStuck, m.Name+" .*\n.*kernel log")
+		d.Problem(wire.ProblemMasterStuck, m.Name+" .*\n.*kernel log")
 		m.Inject()
 		d.Healthy()
 	})

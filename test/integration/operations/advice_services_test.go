@@ -35,13 +35,13 @@ func TestAdviceForGatewaysLeadsToAHealthyCluster(t *testing.T) {
 
 	d.step("there is a bucket, but no gateway", func() {
 		n1.Sh("ashlar bucket create photos main:/data")
-		d.Problem(wire.RiskS3, "add the gateway role to a node")
+		d.Problem(wire.ProblemS3, "add the gateway role to a node")
 		g1 = d.addGateway("g1", "10.0.0.11")
 		d.Healthy()
 	})
 	d.step("another program uses the S3 port", func() {
 		g1.Stop()
-		d.Follow(d.Problem(wire.RiskGatewaysNone, "start node g1").Next)
+		d.Follow(d.Problem(wire.ProblemGatewaysNone, "start node g1").Next)
 		var other net.Listener
 		if err := g1.Namespace.Inside(func() (err error) {
 			other, err = net.Listen("tcp", ":9000")
@@ -50,7 +50,7 @@ func TestAdviceForGatewaysLeadsToAHealthyCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		g1.Serve()
-		d.Problem(wire.RiskS3, "address already in use.*\n.*retries automatically")
+		d.Problem(wire.ProblemS3, "address already in use.*\n.*retries automatically")
 		other.Close()
 		d.Healthy()
 	})
@@ -59,8 +59,8 @@ func TestAdviceForGatewaysLeadsToAHealthyCluster(t *testing.T) {
 		g1.Sh(`mkdir /etc/ashlar/checks.d; cd /etc/ashlar/checks.d; echo -e '#!/bin/sh\ntest -e /run/router' >router; chmod 755 router`)
 		g1.Serve()
 		_, _ = n1.Try("ashlar address add 10.0.0.100/24 --interface eth0") // It fails, because no gateway takes the address yet.
-		d.Follow(d.Problem(wire.RiskAddressHomeless, "10.0.0.100").Next)
-		d.Problem(wire.RiskGatewayCheck, "router.*\nfix the cause")
+		d.Follow(d.Problem(wire.ProblemAddressHomeless, "10.0.0.100").Next)
+		d.Problem(wire.ProblemGatewayCheck, "router.*\nfix the cause")
 		g1.Sh("touch /run/router")
 		d.Healthy()
 	})
@@ -68,7 +68,7 @@ func TestAdviceForGatewaysLeadsToAHealthyCluster(t *testing.T) {
 		harness.Require(t, harness.FUSE, "ctdbd", "smbd")
 		g1.Sh("mkdir /var/log/samba")
 		n1.Sh("mkdir office; ashlar fs cp -r office main:/; ashlar share add office main:/office; ashlar fs rm -r main:/office; ashlar smb enable")
-		problem := d.Problem(wire.RiskSMB, "cannot serve share office")
+		problem := d.Problem(wire.ProblemSMB, "cannot serve share office")
 		d.Follow(problem.Next)
 		d.Follow(problem.What)
 		d.Healthy()
@@ -77,10 +77,10 @@ func TestAdviceForGatewaysLeadsToAHealthyCluster(t *testing.T) {
 	d.step("one of two gateways is drained, and then killed", func() {
 		g2 := d.addGateway("g2", "10.0.0.12")
 		n1.Sh("ashlar gateway drain g2")
-		d.Follow(d.Problem(wire.RiskGatewaysNoSpare, "only g1").Next)
+		d.Follow(d.Problem(wire.ProblemGatewaysNoSpare, "only g1").Next)
 		d.Healthy()
 		g2.Node.Stop(syscall.SIGKILL)
-		d.Problem(wire.RiskGatewaySilent, "g2 .*\nstart the node")
+		d.Problem(wire.ProblemGatewaySilent, "g2 .*\nstart the node")
 		g2.Serve()
 		d.Healthy()
 	})
@@ -94,12 +94,12 @@ func TestAdviceForSchedulesAlertsAndLifecycleRulesLeadsToAHealthyCluster(t *test
 	f.Ashlar("fs", "cp", "doc.go", "main:/file")
 	f.Ashlar("snapshot", "schedule", "add", "often", "main:/file", "--every", "1s", "--keep", "2s")
 	f.Ashlar("fs", "rm", "main:/file")
-	a.Follow(a.Problem(wire.RiskSchedule, "does not exist.*\nthe schedule retries automatically").Next)
+	a.Follow(a.Problem(wire.ProblemSchedule, "does not exist.*\nthe schedule retries automatically").Next)
 
 	// The failing schedule causes an alert, and the receiver's program is not installed yet.
 	f.Ashlar("alert", "set", "--after", "1s", "--warn-after", "1s")
 	f.Ashlar("alert", "add", "program", "sms")
-	undelivered := a.Problem(wire.RiskAlertUndelivered, "fix or remove the receiver")
+	undelivered := a.Problem(wire.ProblemAlertUndelivered, "fix or remove the receiver")
 	f.Check(harness.ExecLines("install -D -m 755 /bin/true " + f.Dir + "/n1/alert.d/sms"))
 	a.Follow(undelivered.Next)
 	f.Ashlar("fs", "cp", "doc.go", "main:/file")
@@ -121,7 +121,7 @@ func TestAdviceForSchedulesAlertsAndLifecycleRulesLeadsToAHealthyCluster(t *test
 		f.Dev("start", "n1")
 	}
 	recordFailedPass(time.Now())
-	a.Problem(wire.RiskS3Lifecycle, "the gateway retries automatically")
+	a.Problem(wire.ProblemS3Lifecycle, "the gateway retries automatically")
 	recordFailedPass(time.Now().Add(-time.Hour))
 	a.Healthy()
 }

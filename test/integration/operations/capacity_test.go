@@ -46,7 +46,7 @@ func TestUnequalDisksStoreWhatDfPromisesAndARemovedSnapshotFreesSpace(t *testing
 		}
 		return err
 	})
-	admin.Problem(wire.RiskPoolFilling, "pool default")
+	admin.Problem(wire.ProblemPoolFilling, "pool default")
 
 	// Rebalancing may have used a disk's reserve, which the freed space then refills. The mount's df does not show that.
 	used := func() (mib int) {
@@ -80,7 +80,7 @@ func TestWritersGetENOSPCWhenTheDisksRunOutOfInodes(t *testing.T) {
 	if out := client.Refused("timeout 2m cp -r /run/files %s", mountDir); !strings.Contains(out, "No space left on device") {
 		t.Errorf("cp said: %s", out)
 	}
-	admin.Problem(wire.RiskDiskInodes, "out of inodes.*\ndelete small files")
+	admin.Problem(wire.ProblemDiskInodes, "out of inodes.*\ndelete small files")
 	if status, _ := c.n(1).Try("ashlar status -json"); !strings.Contains(status, `"redundant": true`) {
 		t.Errorf("a placement group has lost a replica: %s", status)
 	}

@@ -22,14 +22,14 @@ func TestReplicasAreMovedApartAfterADiskMovesToAnotherNode(t *testing.T) {
 	n1.Sh("cd /var/tmp; for i in $(seq 20); do head -c 100k /dev/urandom >f$i; ashlar fs cp f$i main:/; done; ashlar repair pause")
 
 	n4.Stop()
-	a.Problem(wire.RiskNodeDown, "n4")
+	a.Problem(wire.ProblemNodeDown, "n4")
 	n1.Stop()
 	n1.Attach(n4.Detach(diskDir), "/srv/moved")
 	n1.Sh(`printf '[[disk]]\npath = "/srv/moved"\n' >>/etc/ashlar/ashlar.toml`)
 	n1.Serve()
 
-	a.Follow(a.Problem(wire.RiskDomainShared, `\(node n1\)\n.*repair is paused`).Next)
-	a.Healthy(wire.RiskNodeDown)
+	a.Follow(a.Problem(wire.ProblemDomainShared, `\(node n1\)\n.*repair is paused`).Next)
+	a.Healthy(wire.ProblemNodeDown)
 	if out := c.n(2).Sh("ashlar why --if-lost n1"); strings.Contains(out, "would lose their last") {
 		t.Errorf("replicas still share n1:\n%s", out)
 	}

@@ -52,7 +52,7 @@ func TestFirstDayMistakesGetAWarningOrARefusal(t *testing.T) {
 	expectOutput(t, n1.Sh("ashlar export add main:/ --to 10.0.0.0/24 2>&1"), "warning: NFS is not served yet, because no node has the gateway role")
 	expectOutput(t, n1.Sh("ashlar target create iqn.2026-01.test:a --allow ALL 2>&1"), "warning: iSCSI is not served yet")
 	expectOutput(t, n1.Sh("ashlar share add projects main:/ 2>&1"), "warning: SMB is not served yet")
-	n1.Admin().Problem(wire.RiskGatewayMissing, `NFS exports and SMB shares and iSCSI targets\n.*add "gateway" to roles`)
+	n1.Admin().Problem(wire.ProblemGatewayMissing, `NFS exports and SMB shares and iSCSI targets\n.*add "gateway" to roles`)
 	for _, m := range c.nodes[1:3] {
 		m.Sh(`sed -i '/^roles/s/]/, "gateway"]/' /etc/ashlar/ashlar.toml`)
 		m.Stop()
@@ -79,11 +79,11 @@ func TestAFailingDriveIsNamedAlsoAfterItsNodeHasDied(t *testing.T) {
 		m.Sh("echo %t >/etc/passed", m.Name != "n3")
 	}})
 	n1, n3, admin := c.n(1), c.n(3), c.n(1).Admin()
-	failing := admin.Problem(wire.RiskDiskSMART, `drive /dev/loop\d+ \(Test Drive, serial number SERIAL-n3\)`)
+	failing := admin.Problem(wire.ProblemDiskSMART, `drive /dev/loop\d+ \(Test Drive, serial number SERIAL-n3\)`)
 	expectOutput(t, doctor(n3, ""), "^error +drives .*SERIAL-n3.* failing")
 
 	n3.PowerOff()
-	admin.Problem(wire.RiskNodeDown, "n3")
+	admin.Problem(wire.ProblemNodeDown, "n3")
 	expectOutput(t, n1.Sh("ashlar disk list"), `^/dev/loop\d+ +\d +n3 +Test Drive +SERIAL-n3 +failing`, `SERIAL-n1 +ok`)
 	expectOutput(t, n1.Sh("ashlar disk list -json"), `"serial": "SERIAL-n3"`)
 	status, _ := n1.Try("ashlar status")

@@ -73,10 +73,10 @@ func TestNothingIsLostWhenAnyDiskDiesDuringTheMaintenanceOfAnyNode(t *testing.T)
 				desk.Sh(checkEverything, round)
 
 				if disk == "data" {
-					d.Problem(wire.RiskDiskOffline, "on "+victim.Name)
+					d.Problem(wire.ProblemDiskOffline, "on "+victim.Name)
 					desk.Sh("ashlar disk replace %d", old)
 				}
-				d.Healthy(wire.RiskMasterRepaired)
+				d.Healthy(wire.ProblemMasterRepaired)
 			}
 		}
 	}

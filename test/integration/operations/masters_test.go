@@ -36,7 +36,7 @@ func TestAClusterGrownFromOneMachineOutlivesThatMachine(t *testing.T) {
 		c.join(c.addMachine(), "--addr "+addr)
 	}
 	a := c.n(1).Admin()
-	a.Follow(a.Problem(wire.RiskMastersCount, "node add n3").Next)
+	a.Follow(a.Problem(wire.ProblemMastersCount, "node add n3").Next)
 	a.Healthy()
 	awaitText(t, client, "/etc/ashlar/client.toml", "n3=10.0.0.3:9500")
 	awaitText(t, c.n(2), "/var/lib/ashlar/masters.toml", "n3=10.0.0.3:9500")
@@ -47,7 +47,7 @@ func TestAClusterGrownFromOneMachineOutlivesThatMachine(t *testing.T) {
 		m.Stop()
 		m.Serve()
 	}
-	c.n(2).Admin().Problem(wire.RiskMasterDown, "master n1")
+	c.n(2).Admin().Problem(wire.ProblemMasterDown, "master n1")
 	mount(client)
 	if got := client.Sh("cat %s/f %[1]s/g", mountDir); strings.TrimSpace(got) != "before\nafter" {
 		t.Errorf("the files contain %q", got)
@@ -61,8 +61,8 @@ func TestAReinstalledMasterRejoinsWithItsDisk(t *testing.T) {
 	c.n(3).Reinstall()
 	c.join(c.n(3), "")
 	a := c.n(1).Admin()
-	a.Problem(wire.RiskMasterRepaired, "master n3")
-	a.Healthy(wire.RiskMasterRepaired)
+	a.Problem(wire.ProblemMasterRepaired, "master n3")
+	a.Healthy(wire.ProblemMasterRepaired)
 	if disks := c.n(3).Sh("ashlar disk list"); strings.Count(disks, diskDir) != 3 {
 		t.Errorf("the disk of n3 was not recognized:\n%s", disks)
 	}
@@ -120,11 +120,11 @@ func TestANodeGivesUpRolesAndKeepsRunning(t *testing.T) {
 	c.n(3).Stop()
 	c.n(3).Sh(`sed -i 's/, "chunkserver"//; /^\[\[disk/d; /^path/d' /etc/ashlar/ashlar.toml`)
 	c.n(3).Serve()
-	a.Follow(a.Problem(wire.RiskNodeDown, "given up the chunkserver role").Next, "node drain")
+	a.Follow(a.Problem(wire.ProblemNodeDown, "given up the chunkserver role").Next, "node drain")
 	a.Healthy()
 
 	c.n(1).Sh("ashlar node remove n2 --role master --force")
 	awaitText(t, c.n(2), "/var/log/ashlar.log", "this node is no longer a master")
-	a.Follow(a.Problem(wire.RiskMastersCount, "node add n2").Next)
+	a.Follow(a.Problem(wire.ProblemMastersCount, "node add n2").Next)
 	a.Healthy()
 }

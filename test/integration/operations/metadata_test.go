@@ -37,12 +37,12 @@ func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 		m.Sh("rm -r %s/metadata-log", diskDir)
 	}
 	a := c.n(1).Admin()
-	a.Problem(wire.RiskMasterWaiting, "ashlar metadata restore")
+	a.Problem(wire.ProblemMasterWaiting, "ashlar metadata restore")
 	report := c.n(1).Sh("until ashlar metadata restore | grep -q '3 responded'; do sleep 0.1; done; ashlar metadata restore --accept-data-loss")
 	if !strings.Contains(report, "is in the trash again") {
 		t.Errorf("the restore does not warn of the trash:\n%s", report)
 	}
-	a.Follow(a.Problem(wire.RiskCleanupHeld, "release-cleanup").Next)
+	a.Follow(a.Problem(wire.ProblemCleanupHeld, "release-cleanup").Next)
 	a.Healthy()
 
 	changes := c.n(2).Sh("ashlar metadata changes")
@@ -79,7 +79,7 @@ func TestAMasterWithoutDisksFindsTheBackupsWithoutProofsOfDeath(t *testing.T) {
 	master.Stop()
 	master.Sh("rm -r /var/lib/ashlar/master")
 	master.Serve()
-	master.Admin().Problem(wire.RiskMasterWaiting, "ashlar metadata restore")
+	master.Admin().Problem(wire.ProblemMasterWaiting, "ashlar metadata restore")
 	master.Sh("until ashlar metadata restore | grep -q '2 responded'; do sleep 0.1; done")
 	if list := master.Sh("ashlar metadata list"); !strings.Contains(list, "n2") {
 		t.Errorf("the list lacks the backup on n2:\n%s", list)

@@ -13,7 +13,7 @@ import (
 // forceQuorum follows the advice of status on a surviving master, up to the restart of the cluster.
 func forceQuorum(t *testing.T, m *harness.Machine, wantPlan string) {
 	t.Helper()
-	m.Admin().Problem(wire.RiskNoLeader, "ashlar node force-quorum "+m.Name)
+	m.Admin().Problem(wire.ProblemNoLeader, "ashlar node force-quorum "+m.Name)
 	plan := m.Refused("ashlar node force-quorum %s", m.Name)
 	if !strings.Contains(plan, wantPlan) {
 		t.Fatalf("the plan lacks %q:\n%s", wantPlan, plan)
@@ -40,7 +40,7 @@ func TestFormerMastersReturnAfterAForcedQuorum(t *testing.T) {
 	}
 	forceQuorum(t, c.n(1), "n2, n3")
 	a := c.n(1).Admin()
-	a.Problem(wire.RiskMastersCount, "only one master")
+	a.Problem(wire.ProblemMastersCount, "only one master")
 	client.Sh("mkdir %s/after; sync %[1]s", mountDir)
 
 	for _, m := range c.nodes[1:] {
@@ -50,7 +50,7 @@ func TestFormerMastersReturnAfterAForcedQuorum(t *testing.T) {
 	for _, m := range c.nodes[1:] {
 		awaitText(t, m, "/var/log/ashlar.log", "to make it a master again: ashlar node add "+m.Name)
 	}
-	a.Follow(a.Problem(wire.RiskMastersCount, "node add n2.*node add n3").Next)
+	a.Follow(a.Problem(wire.ProblemMastersCount, "node add n2.*node add n3").Next)
 	a.Healthy()
 	c.n(1).PowerOff()
 	client.Sh("cd %s; test -d after; md5sum --quiet -c /run/sums", mountDir)
@@ -73,10 +73,10 @@ func TestASurvivorThatIsBehindTheDisksRestartsTheCluster(t *testing.T) {
 		m.Serve()
 	}
 	a := c.n(1).Admin()
-	a.Problem(wire.RiskMasterWaiting, "no leader to rebuild it from")
-	a.Problem(wire.RiskNoLeader, "permanently lost their metadata")
+	a.Problem(wire.ProblemMasterWaiting, "no leader to rebuild it from")
+	a.Problem(wire.ProblemNoLeader, "permanently lost their metadata")
 	forceQuorum(t, c.n(1), "which will be lost")
-	a.Follow(a.Problem(wire.RiskMastersCount, "node add n2.*node add n3").Next)
+	a.Follow(a.Problem(wire.ProblemMastersCount, "node add n2.*node add n3").Next)
 	a.Healthy()
 	mount(client)
 	client.Sh("cd %s; md5sum --quiet -c /run/sums; test ! -e late", mountDir)

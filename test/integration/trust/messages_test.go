@@ -160,7 +160,7 @@ func (o office) chunkservers() {
 		"read": func(a wire.Address) (m, reply wire.Message) {
 			return &wire.Read{Address: a, Len: block}, &wire.ReadReply{}
 		},
-		"beside": func(a wire.Address) (m, reply wire.Message) { return &wire.ReadBeside{Address: a}, &wire.FilesBeside{} },
+		"beside": func(a wire.Address) (m, reply wire.Message) { return &wire.ReadDirect{Address: a}, &wire.DirectFiles{} },
 		"runs": func(a wire.Address) (m, reply wire.Message) {
 			return &wire.Runs{Address: a, Len: block}, &wire.RunsReply{}
 		},

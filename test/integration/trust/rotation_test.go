@@ -129,7 +129,7 @@ func TestARotationUnderLoadSurvivesAKillAtEveryStep(t *testing.T) {
 	}
 	n3.fails("ashlar trust rotate", "cron: no client has used the key")
 	a := n3.admin()
-	a.Problem(wire.RiskRotationPending, "(?s)waits for cron.*which lists what it waits for")
+	a.Problem(wire.ProblemRotationPending, "(?s)waits for cron.*which lists what it waits for")
 	cron.sh("ashlar status")
 	a.Healthy()
 	n1.until(rotationHasFinished)

@@ -75,7 +75,7 @@ func TestStatusReportsASecretThatAClientKeepsInUse(t *testing.T) {
 	n1.sh("sed -i /keep_secret/d etc/ashlar.toml")
 	restart(n1)
 	a := n1.admin()
-	p := a.Problem(wire.RiskSecretAccepted, "give a key to each client that uses the secret")
+	p := a.Problem(wire.ProblemSecretAccepted, "give a key to each client that uses the secret")
 	if err := c.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,7 @@ cryptsetup() { [ "$1" != luksFormat ] || set -- "$@" --pbkdf pbkdf2 --pbkdf-forc
 mkfs.ext4() { command mkfs.ext4 -J size=4 -N 16384 -O ^resize_inode "$@"; }`
 
 // oneNode has the problems that a small cluster of one node always has.
-var oneNode = []string{wire.RiskMastersCount, wire.RiskPoolOneReplica}
+var oneNode = []string{wire.ProblemMastersCount, wire.ProblemPoolOneReplica}
 
 // luksNode is a machine with systemd and three drives. It is also its own Tang server.
 type luksNode struct {
@@ -184,7 +184,7 @@ func (n *luksNode) checkDrivesLack(texts ...string) {
 func (n *luksNode) checkPlainSwap() {
 	a := n.admin()
 	n.Run("mkswap -q /dev/vde 8192 && swapon /dev/vde")
-	problem := a.Problem(wire.RiskEncryptionMissing, "the swap space /dev/vde on n1 is not encrypted")
+	problem := a.Problem(wire.ProblemEncryptionMissing, "the swap space /dev/vde on n1 is not encrypted")
 	n.Run("systemctl restart --no-block ashlar")
 	n.Until(patience, "systemctl show -P StatusText ashlar | grep 'requires encryption at rest'")
 	n.Run("swapoff /dev/vde")

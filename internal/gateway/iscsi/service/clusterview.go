@@ -232,22 +232,22 @@ func (v *clusterView) greet(ctx context.Context, name string) {
 	}
 	p.asking = true
 	v.mu.Unlock()
-	var r wire.GatewayPass
+	var r wire.ForwardingToken
 	ctx, cancel := context.WithTimeout(ctx, greetMax)
 	defer cancel()
-	if v.conf.Cluster.Ask(ctx, g.Addr, &wire.GreetGateway{From: v.conf.Name, Life: v.incarnation, Port: v.port}, &r) != nil {
-		r.Life = 0
+	if v.conf.Cluster.Ask(ctx, g.Addr, &wire.GreetGateway{From: v.conf.Name, Incarnation: v.incarnation, Port: v.port}, &r) != nil {
+		r.Incarnation = 0
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	p.asking = false
-	if r.Life != p.incarnation {
-		v.conf.Logger.Info("the state of a peer gateway changed", "other", name, "answers", r.Life != 0, "incarnation", r.Life)
-		p.incarnation, p.since, p.told = r.Life, v.conf.Clock.Now(), peerTimestamps{}
+	if r.Incarnation != p.incarnation {
+		v.conf.Logger.Info("the state of a peer gateway changed", "other", name, "answers", r.Incarnation != 0, "incarnation", r.Incarnation)
+		p.incarnation, p.since, p.told = r.Incarnation, v.conf.Clock.Now(), peerTimestamps{}
 		v.change()
 	}
-	p.token = r.Pass
-	p.told.note(r.Moment)
+	p.token = r.Token
+	p.told.note(r.Timestamp)
 }
 
 // addr returns where another gateway answers, "" if that is not known.

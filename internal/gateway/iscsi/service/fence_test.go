@@ -20,11 +20,11 @@ func TestARemovedInitiatorsForwardedWritesAreFenced(t *testing.T) {
 	g, m, addr := w.start(t, "n1")
 	do(t, login(t, addr, iscsitest.Options{Target: disk1}), 1, 0, nil, 0, 0, 0, 0, 0, 0)
 	s := g.now.Load()
-	var token wire.GatewayPass
-	wantError(t, "greet", m.Ask(ctx, g.conf.Addr, &wire.GreetGateway{From: "dead", Life: 5, Port: 9}, &token), nil)
+	var token wire.ForwardingToken
+	wantError(t, "greet", m.Ask(ctx, g.conf.Addr, &wire.GreetGateway{From: "dead", Incarnation: 5, Port: 9}, &token), nil)
 	forward := func() wire.ForwardOutcome {
 		f := &wire.Forward{
-			From: "dead", Life: 5, To: token.Life, Pass: token.Pass, Since: token.Moment, ID: forwards.Add(1), Action: uint8(scsi.Execute), Target: disk1,
+			From: "dead", Incarnation: 5, To: token.Incarnation, Token: token.Token, Since: token.Timestamp, ID: forwards.Add(1), Action: uint8(scsi.Execute), Target: disk1,
 			Initiator: hostA, Port: 9, Revision: scsi.AnyRevision, CDB: writeFirstBlock, Data: make([]byte, 512),
 		}
 		for id := range s.guide.Load().units {

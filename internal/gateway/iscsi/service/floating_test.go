@@ -153,7 +153,7 @@ func TestAGatewayRestartReleasesOnlyEndedReservationsOfAFloatingAddress(t *testi
 	_, members := reservedAtSecond(t)
 	restart := func(name string, port uint16, held bool) {
 		t.Helper()
-		if _, err := members[0].gateway.Load().now.Load().greeted(&wire.GreetGateway{From: name, Life: 1000, Port: port}); err != nil {
+		if _, err := members[0].gateway.Load().now.Load().greeted(&wire.GreetGateway{From: name, Incarnation: 1000, Port: port}); err != nil {
 			t.Fatal(err)
 		}
 		members[0].wantReserved(t, held)

@@ -75,14 +75,14 @@ func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 		if ok && view.valid() {
 			var a wire.Forwarded
 			until, stops := r.i.s.conf.Clock.Now().Add(delegationTerm), r.i.s.stops.Load()
-			m.To, m.Pass, m.Since, m.Lost = w.incarnation, w.token, w.since, view.sent.unanswered.Load()
+			m.To, m.Token, m.Since, m.Lost = w.incarnation, w.token, w.since, view.sent.unanswered.Load()
 			err := view.send(ctx, &w, m, &a)
 			if err != nil && !notSent(err) && q.Changes() {
 				view.sent.unanswered.Add(1) // it may be executed yet
 			}
 			switch {
 			case err == nil && (a.Outcome == wire.ForwardDone || a.Outcome == wire.ForwardStale):
-				view.heard(&w, a.Moment)
+				view.heard(&w, a.Timestamp)
 				if a.Object != 0 {
 					r.acceptDelegation(until, stops, a.Object)
 				}
@@ -147,7 +147,7 @@ func (r *route) askBacklog(ctx context.Context, m *wire.Forward) (time.Duration,
 	defer cancel()
 	var a wire.Forwarded
 	if err := view.conf.Cluster.Ask(ctx, w.addr, &wire.Forward{
-		From: m.From, Life: m.Life, To: w.incarnation, Pass: w.token, ID: forwards.Add(1),
+		From: m.From, Incarnation: m.Incarnation, To: w.incarnation, Token: w.token, ID: forwards.Add(1),
 		Unit: m.Unit, Action: uint8(scsi.Backlog), Target: m.Target, Initiator: m.Initiator, LUN: m.LUN,
 	}, &a); err != nil {
 		return 0, false
@@ -180,7 +180,7 @@ func (v *clusterView) send(ctx context.Context, w *way, m *wire.Forward, a *wire
 	stop := context.AfterFunc(ctx, func() {
 		wctx, cancel := context.WithTimeout(w.ownership, withdrawMax)
 		defer cancel()
-		_ = v.conf.Cluster.Ask(wctx, w.addr, &wire.Withdraw{From: m.From, Life: m.Life, ID: m.ID}, &wire.Empty{}) // it ends by itself, too
+		_ = v.conf.Cluster.Ask(wctx, w.addr, &wire.Withdraw{From: m.From, Incarnation: m.Incarnation, ID: m.ID}, &wire.Empty{}) // it ends by itself, too
 	})
 	defer stop()
 	return v.conf.Cluster.Ask(w.ownership, w.addr, m, a)
@@ -188,7 +188,7 @@ func (v *clusterView) send(ctx context.Context, w *way, m *wire.Forward, a *wire
 
 func (r *route) message(q *scsi.Request) *wire.Forward {
 	m := &wire.Forward{
-		From: r.i.s.conf.Name, Life: r.i.s.view.incarnation, ID: forwards.Add(1), Unit: r.unit, Action: uint8(q.Action), Target: q.Target, Beside: r.i.read.Swap(0),
+		From: r.i.s.conf.Name, Incarnation: r.i.s.view.incarnation, ID: forwards.Add(1), Unit: r.unit, Action: uint8(q.Action), Target: q.Target, DelegatedReads: r.i.read.Swap(0),
 		Initiator: q.Nexus.Initiator, Port: q.Nexus.Port, Revision: q.Revision, Code: q.Code,
 	}
 	if c := q.Command; c != nil {

@@ -81,7 +81,7 @@ func (s *senders) enter(ctx context.Context, m *wire.Forward) (context.Context, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.by[m.From]
-	if o == nil || o.begun != m.Life || o.incarnation != m.Life || s.drained != 0 && clock.Time(m.Pass) <= s.drained {
+	if o == nil || o.begun != m.Incarnation || o.incarnation != m.Incarnation || s.drained != 0 && clock.Time(m.Token) <= s.drained {
 		return nil, nil, false
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -122,7 +122,7 @@ func (s *senders) drain(ctx context.Context, clk clock.Clock) error {
 func (s *senders) withdraw(m *wire.Withdraw) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if o := s.by[m.From]; o != nil && o.incarnation == m.Life {
+	if o := s.by[m.From]; o != nil && o.incarnation == m.Incarnation {
 		if cancel := o.running[m.ID]; cancel != nil {
 			cancel()
 		}
@@ -131,11 +131,11 @@ func (s *senders) withdraw(m *wire.Withdraw) {
 
 // greeted replies to the greeting of a peer gateway. It releases the reservations of the peer's earlier incarnations
 // before the peer can send a command.
-func (s *serving) greeted(m *wire.GreetGateway) (*wire.GatewayPass, error) {
+func (s *serving) greeted(m *wire.GreetGateway) (*wire.ForwardingToken, error) {
 	if !s.view.valid() {
 		return nil, ashlar.E("gateway", ashlar.NotReady, s.conf.Name, errors.New("the gateway's lease from the masters has expired"))
 	}
-	err := s.senders.greet(m.From, m.Life, func() {
+	err := s.senders.greet(m.From, m.Incarnation, func() {
 		var owned []*scsi.Unit
 		for _, u := range s.guide.Load().units {
 			if u.image.own.Load() != nil {
@@ -152,7 +152,7 @@ func (s *serving) greeted(m *wire.GreetGateway) (*wire.GatewayPass, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &wire.GatewayPass{Life: s.view.incarnation, Pass: int64(s.conf.Clock.Now()), Moment: scsi.Timestamp()}, nil
+	return &wire.ForwardingToken{Incarnation: s.view.incarnation, Token: int64(s.conf.Clock.Now()), Timestamp: scsi.Timestamp()}, nil
 }
 
 // forwarded executes a command of another gateway.
@@ -164,7 +164,7 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 	}
 	defer leave()
 	timely := func() bool {
-		return m.To == s.view.incarnation && s.conf.Clock.Now().Sub(clock.Time(m.Pass)) <= tokenMax && s.view.valid()
+		return m.To == s.view.incarnation && s.conf.Clock.Now().Sub(clock.Time(m.Token)) <= tokenMax && s.view.valid()
 	}
 	if !timely() {
 		return &wire.Forwarded{Outcome: wire.ForwardLate}, nil
@@ -182,7 +182,7 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 		q.Command.Since, q.Command.Waiter = m.Since, asker{s.view, m}
 	}
 	if q.Action == scsi.Execute && !m.Admitted {
-		u.image.used.count(s.view.portOf(m.From), 1+int(m.Beside))
+		u.image.used.count(s.view.portOf(m.From), 1+int(m.DelegatedReads))
 		if d := g.admit(m, q.Command); d > 0 {
 			return waitReply(d), nil
 		}
@@ -204,7 +204,7 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 	}
 	out := &wire.Forwarded{
 		Outcome: wire.ForwardDone, Status: uint8(a.Status), Sense: a.Sense, Transfer: a.Transfer, State: a.State, Data: a.In,
-		Size: u.image.Size(), Moment: scsi.Timestamp(),
+		Size: u.image.Size(), Timestamp: scsi.Timestamp(),
 	}
 	switch {
 	case a.Stale:
@@ -222,7 +222,7 @@ func waitReply(d time.Duration) *wire.Forwarded {
 func request(m *wire.Forward) *scsi.Request {
 	q := &scsi.Request{
 		Action: scsi.Action(m.Action), Target: m.Target, Nexus: scsi.NexusID{Initiator: m.Initiator, Port: m.Port},
-		Revision: m.Revision, Code: m.Code, Lost: m.Lost, Gateway: m.From, Incarnation: m.Life,
+		Revision: m.Revision, Code: m.Code, Lost: m.Lost, Gateway: m.From, Incarnation: m.Incarnation,
 	}
 	if q.Action == scsi.Execute {
 		out := m.Data

@@ -34,9 +34,9 @@ func TestALateForwardIsRefused(t *testing.T) {
 		unit = id
 	}
 	poll(t, "the image is here", func() bool { return s.hasImages() })
-	greet := func(incarnation uint64) (*wire.GatewayPass, error) {
-		p := new(wire.GatewayPass)
-		return p, m.Ask(t.Context(), g.conf.Addr, &wire.GreetGateway{From: "other", Life: incarnation, Port: 9}, p)
+	greet := func(incarnation uint64) (*wire.ForwardingToken, error) {
+		p := new(wire.ForwardingToken)
+		return p, m.Ask(t.Context(), g.conf.Addr, &wire.GreetGateway{From: "other", Incarnation: incarnation, Port: 9}, p)
 	}
 	token, err := greet(5)
 	if err != nil {
@@ -47,7 +47,7 @@ func TestALateForwardIsRefused(t *testing.T) {
 		cdb := make([]byte, 10)
 		cdb[0], cdb[8] = 0x2a, 1
 		f := &wire.Forward{
-			From: "other", Life: 5, To: token.Life, Pass: token.Pass, ID: forwards.Add(1), Unit: unit, Action: uint8(scsi.Execute), Target: disk1,
+			From: "other", Incarnation: 5, To: token.Incarnation, Token: token.Token, ID: forwards.Add(1), Unit: unit, Action: uint8(scsi.Execute), Target: disk1,
 			Initiator: "iqn.2026-01.me,i,0x000000000000", Port: 9, Revision: scsi.AnyRevision, CDB: cdb, Data: make([]byte, 512),
 		}
 		f.Data[0] = 1
@@ -59,9 +59,9 @@ func TestALateForwardIsRefused(t *testing.T) {
 		return a.Outcome
 	}
 	for what, change := range map[string]func(*wire.Forward){
-		"an old token":                     func(f *wire.Forward) { f.Pass = int64(clock.Real.Now().Add(-tokenMax - time.Millisecond)) },
-		"an earlier incarnation":           func(f *wire.Forward) { f.Life-- },
-		"an incarnation that has not come": func(f *wire.Forward) { f.Life++ },
+		"an old token":                     func(f *wire.Forward) { f.Token = int64(clock.Real.Now().Add(-tokenMax - time.Millisecond)) },
+		"an earlier incarnation":           func(f *wire.Forward) { f.Incarnation-- },
+		"an incarnation that has not come": func(f *wire.Forward) { f.Incarnation++ },
 		"who has not greeted":              func(f *wire.Forward) { f.From = "nobody" },
 		"another incarnation's token":      func(f *wire.Forward) { f.To++ },
 	} {
@@ -97,12 +97,12 @@ func TestAWriteOfADeadGatewayDoesNotLandOnWhatWasWrittenSince(t *testing.T) {
 	write := []byte{0x2a, 0, 0, 0, 0, 3, 0, 0, 1, 0}
 	block := func(v byte) []byte { return bytes.Repeat([]byte{v}, 512) }
 	do(t, c, 1, 0, block(0), write...)
-	var token wire.GatewayPass
-	if err := m.Ask(t.Context(), g.conf.Addr, &wire.GreetGateway{From: "dead", Life: 5, Port: 9}, &token); err != nil {
+	var token wire.ForwardingToken
+	if err := m.Ask(t.Context(), g.conf.Addr, &wire.GreetGateway{From: "dead", Incarnation: 5, Port: 9}, &token); err != nil {
 		t.Fatal(err)
 	}
 	late := &wire.Forward{
-		From: "dead", Life: 5, To: token.Life, Pass: token.Pass, Since: token.Moment, ID: 1, Action: uint8(scsi.Execute), Target: disk1,
+		From: "dead", Incarnation: 5, To: token.Incarnation, Token: token.Token, Since: token.Timestamp, ID: 1, Action: uint8(scsi.Execute), Target: disk1,
 		Initiator: "iqn.2026-01.me,i,0x000000000000", Port: 9, Revision: scsi.AnyRevision, CDB: write, Data: block(1),
 	}
 	for id := range g.now.Load().guide.Load().units {
@@ -164,7 +164,7 @@ func TestANewIncarnationWaitsForTheEndOfTheLast(t *testing.T) {
 		if n := begun.Load(); n != 1 {
 			t.Fatalf("it began %d times", n)
 		}
-		ctx, leave, ok := g.enter(t.Context(), &wire.Forward{From: "a", Life: 1, ID: 7})
+		ctx, leave, ok := g.enter(t.Context(), &wire.Forward{From: "a", Incarnation: 1, ID: 7})
 		if !ok {
 			t.Fatal("it may not enter")
 		}
@@ -187,7 +187,7 @@ func TestANewIncarnationWaitsForTheEndOfTheLast(t *testing.T) {
 		if a, b := answered.Load(), begun.Load(); a != 2 || b != 2 {
 			t.Errorf("%d greetings answered, %d incarnations begun, want 2 and 2", a, b)
 		}
-		if _, _, ok := g.enter(t.Context(), &wire.Forward{From: "a", Life: 1}); ok {
+		if _, _, ok := g.enter(t.Context(), &wire.Forward{From: "a", Incarnation: 1}); ok {
 			t.Error("the earlier incarnation may enter")
 		}
 		if err := g.greet("a", 1, func() {}); err == nil {

@@ -25,7 +25,7 @@ type asker struct {
 func (a asker) Waits(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, waitsMax)
 	defer cancel()
-	return a.view.conf.Cluster.Ask(ctx, a.view.addr(a.m.From), &wire.StillWaits{Life: a.m.Life, ID: a.m.ID}, &wire.Empty{}) == nil
+	return a.view.conf.Cluster.Ask(ctx, a.view.addr(a.m.From), &wire.StillWaits{Incarnation: a.m.Incarnation, ID: a.m.ID}, &wire.Empty{}) == nil
 }
 
 // sent are the commands that this gateway has sent to others, by their IDs.
@@ -87,7 +87,7 @@ var errGivenUp = ashlar.E("forward", ashlar.Canceled, "", errors.New("the forwar
 // stillWaits answers the owner of an image. What it says is true of the time after it
 // was asked, however late it arrives.
 func (v *clusterView) stillWaits(ctx context.Context, m *wire.StillWaits) error {
-	if m.Life != v.incarnation || !v.valid() || !v.sent.waits(ctx, m.ID) {
+	if m.Incarnation != v.incarnation || !v.valid() || !v.sent.waits(ctx, m.ID) {
 		return errGivenUp
 	}
 	return nil

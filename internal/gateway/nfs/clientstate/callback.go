@@ -50,8 +50,8 @@ func (mgr *Manager) Fetch(ctx context.Context, who Who) error {
 	var all sync.WaitGroup
 	defer all.Wait()
 	for from := ashlar.SessionID(0); ; {
-		var r wire.TenantList
-		if err := mgr.ask(ctx, m, &wire.ListTenants{From: from}, &r); err != nil || len(r.List) == 0 {
+		var r wire.NFSClientList
+		if err := mgr.ask(ctx, m, &wire.ListNFSClients{From: from}, &r); err != nil || len(r.List) == 0 {
 			return err
 		}
 		for _, x := range r.List {

@@ -11,11 +11,11 @@ import (
 
 // Delegate asks the masters to store and enforce a read delegation. Unless parent is 0, name must
 // still refer to the file.
-func (rec *Record) Delegate(ctx context.Context, n wire.Note, parent ashlar.Inode, name string) (granted bool, err error) {
+func (rec *Record) Delegate(ctx context.Context, n wire.NFSEntry, parent ashlar.Inode, name string) (granted bool, err error) {
 	if rec.manager.opensForWriting(rec.term, n.Delegated()) {
 		return false, nil
 	}
-	err = rec.ask(ctx, &wire.Delegate{Note: n, Parent: parent, Name: name}, nil)
+	err = rec.ask(ctx, &wire.Delegate{Entry: n, Parent: parent, Name: name}, nil)
 	if errors.Is(err, ashlar.Busy) || errors.Is(err, ashlar.Stale) {
 		return false, nil
 	}
@@ -46,7 +46,7 @@ func (mgr *Manager) WatchRecalls(ctx context.Context, recall func(rec *Record, k
 	for ctx.Err() == nil {
 		r, err := mgr.nextRecalls(ctx)
 		for _, d := range r.List {
-			if rec := mgr.record(d.Tenant); rec != nil {
+			if rec := mgr.record(d.NFSClient); rec != nil {
 				recall(rec, d.Key)
 			}
 		}

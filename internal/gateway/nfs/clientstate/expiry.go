@@ -58,7 +58,7 @@ func (rec *Record) recordExpiry(expired bool) {
 		defer close(done)
 		err := ErrMoved
 		if mgr.leaving.enter(rec.term.ctx) {
-			err = rec.ask(rec.term.ctx, &wire.LapseTenant{Lapsed: expired}, nil)
+			err = rec.ask(rec.term.ctx, &wire.ExpireNFSClient{Expired: expired}, nil)
 			mgr.leaving.leave()
 		}
 		mgr.mu.Lock()

@@ -16,9 +16,9 @@ func (rec *Record) Label() string {
 	return rec.label
 }
 
-// Relabel changes the label, see wire.LabelTenant.
+// Relabel changes the label, see wire.LabelNFSClient.
 func (rec *Record) Relabel(ctx context.Context, label string, displaced bool) error {
-	if err := rec.ask(ctx, &wire.LabelTenant{Label: label, Displaced: displaced}, nil); err != nil {
+	if err := rec.ask(ctx, &wire.LabelNFSClient{Label: label, Displaced: displaced}, nil); err != nil {
 		return err
 	}
 	rec.manager.mu.Lock()

@@ -22,7 +22,7 @@ func Owner(name []byte) uint64 {
 
 // SetLock sets or clears a lock at once, unless others are in the way. Either way the value of n, if it has one, is put
 // with that, and wire.ResultSize zeros after it.
-func (rec *Record) SetLock(ctx context.Context, l wire.Lock, n wire.Note) (granted bool, err error) {
+func (rec *Record) SetLock(ctx context.Context, l wire.Lock, n wire.NFSEntry) (granted bool, err error) {
 	var r wire.LockReply
 	err = rec.manager.ask(rec.noting(ctx, n.Key, n.Value), rec.term, &wire.SetLock{Lock: l}, &r)
 	return r.Granted, err
@@ -76,7 +76,7 @@ func (rec *Record) TestLock(ctx context.Context, l wire.Lock) (*wire.TestLockRep
 
 // Holds tells whether an owner has locks of a file.
 func (rec *Record) Holds(ctx context.Context, ino ashlar.Inode, owner uint64) (bool, error) {
-	var r wire.TenantAnswer
+	var r wire.NFSClientAnswer
 	err := rec.ask(ctx, &wire.TestHeld{Inode: ino, Owner: owner}, &r)
 	return r.Yes, err
 }

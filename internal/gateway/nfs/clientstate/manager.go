@@ -210,23 +210,23 @@ func (mgr *Manager) Records() []*Record {
 
 // watch hands over the records that other gateways want.
 func (mgr *Manager) watch(m *term) {
-	var known []wire.Turn
+	var known []wire.ClientEpoch
 	for m.ctx.Err() == nil {
 		var r wire.Wanted
-		if err := mgr.ask(m.ctx, m, &wire.WatchTenants{Known: wire.Wanted{Turns: known}}, &r); err != nil {
+		if err := mgr.ask(m.ctx, m, &wire.WatchNFSClients{Known: wire.Wanted{Clients: known}}, &r); err != nil {
 			clock.Sleep(m.ctx, clock.Real, failPause)
 			continue
 		}
 		known = nil
 		mgr.mu.Lock()
-		for _, epoch := range r.Turns {
-			if rec := m.byID[epoch.ID]; rec != nil && rec.acting.Turn == epoch {
+		for _, epoch := range r.Clients {
+			if rec := m.byID[epoch.ID]; rec != nil && rec.acting.ClientEpoch == epoch {
 				rec.depart(handOver)
 				known = append(known, epoch)
 			}
 		}
 		mgr.mu.Unlock()
-		if len(known) < len(r.Turns) { // a record is being taken, or was just released
+		if len(known) < len(r.Clients) { // a record is being taken, or was just released
 			clock.Sleep(m.ctx, clock.Real, pause)
 		}
 	}

@@ -19,7 +19,7 @@ const logAfter = 250 * time.Millisecond
 
 // unlogged is an open that the masters may not know. Manager.mu guards it.
 type unlogged struct {
-	note  wire.Note
+	note  wire.NFSEntry
 	file  *handles // is in use for it
 	since time.Time
 	sent  bool // the masters may know it
@@ -44,7 +44,7 @@ func (mgr *Manager) Attach(fs *file.FS) {
 }
 
 // Open is like Put for the note of a new open, but may defer the note.
-func (rec *Record) Open(ctx context.Context, fs *file.FS, n wire.Note) error {
+func (rec *Record) Open(ctx context.Context, fs *file.FS, n wire.NFSEntry) error {
 	f := rec.use(n.Inode)
 	defer rec.unuse(f)
 	if _, err := rec.open(ctx, f, fs, n.Access&wire.ShareWrite != 0); err != nil {
@@ -56,7 +56,7 @@ func (rec *Record) Open(ctx context.Context, fs *file.FS, n wire.Note) error {
 	return rec.Put(ctx, n)
 }
 
-func (rec *Record) putOff(fs *file.FS, f *handles, n wire.Note) bool {
+func (rec *Record) putOff(fs *file.FS, f *handles, n wire.NFSEntry) bool {
 	m := rec.term
 	rec.manager.mu.Lock()
 	defer rec.manager.mu.Unlock()
@@ -85,14 +85,14 @@ func (rec *Record) Denied(ctx context.Context, fs *file.FS, ino ashlar.Inode, ac
 	if free {
 		return false, nil
 	}
-	var r wire.TenantAnswer
+	var r wire.NFSClientAnswer
 	err := rec.ask(ctx, &wire.TestShare{Inode: ino, Access: access}, &r)
 	return r.Yes, err
 }
 
 // Put has the masters keep a note, or without a value delete it. Its key is below 1<<63. It fails as Busy if it is
 // an open that others exclude.
-func (rec *Record) Put(ctx context.Context, n wire.Note) (err error) {
+func (rec *Record) Put(ctx context.Context, n wire.NFSEntry) (err error) {
 	if n.Deny == 0 {
 		err = rec.Log(ctx, n.Key)
 	} else {
@@ -110,7 +110,7 @@ func (rec *Record) Put(ctx context.Context, n wire.Note) (err error) {
 	if err != nil {
 		return err
 	}
-	return rec.send(ctx, []wire.Note{n}, false)
+	return rec.send(ctx, []wire.NFSEntry{n}, false)
 }
 
 // deny prevents deferred opens of a file until over is called, because the masters do not recall a session's own lease.
@@ -131,7 +131,7 @@ func (mgr *Manager) deny(m *term, ino ashlar.Inode) (over func()) {
 }
 
 // Close deletes the note of an open file.
-func (rec *Record) Close(ctx context.Context, n wire.Note) error {
+func (rec *Record) Close(ctx context.Context, n wire.NFSEntry) error {
 	rec.manager.mu.Lock()
 	u := rec.unlogged[n.Key]
 	unknown := u != nil && !u.sent
@@ -150,7 +150,7 @@ func (rec *Record) Close(ctx context.Context, n wire.Note) error {
 func (rec *Record) Drop(key uint64) {
 	rec.manager.mu.Lock()
 	defer rec.manager.mu.Unlock()
-	rec.dropped = append(rec.dropped, wire.Note{Key: key})
+	rec.dropped = append(rec.dropped, wire.NFSEntry{Key: key})
 	rec.schedule()
 }
 
@@ -179,11 +179,11 @@ func (mgr *Manager) logFile(ctx context.Context, m *term, ino ashlar.Inode) erro
 }
 
 func (rec *Record) logSome(ctx context.Context, pick func(*unlogged) bool) error {
-	return rec.log(ctx, pick, func(notes []wire.Note) error { return rec.send(ctx, notes, false) })
+	return rec.log(ctx, pick, func(notes []wire.NFSEntry) error { return rec.send(ctx, notes, false) })
 }
 
 // log sends the picked deferred opens, and the deletions of dropped notes.
-func (rec *Record) log(ctx context.Context, pick func(*unlogged) bool, send func([]wire.Note) error) error {
+func (rec *Record) log(ctx context.Context, pick func(*unlogged) bool, send func([]wire.NFSEntry) error) error {
 	if !rec.logging.enter(ctx) {
 		return ErrMoved
 	}
@@ -211,10 +211,10 @@ func (rec *Record) log(ctx context.Context, pick func(*unlogged) bool, send func
 }
 
 // send stores notes. With leave, the last request also releases the record.
-func (rec *Record) send(ctx context.Context, notes []wire.Note, leave bool) error {
-	for len(notes) > wire.NotesMax || len(notes) > 0 && !leave {
-		n := min(len(notes), wire.NotesMax)
-		if err := rec.ask(ctx, &wire.PutNotes{Notes: wire.Notes{List: notes[:n]}}, nil); err != nil {
+func (rec *Record) send(ctx context.Context, notes []wire.NFSEntry, leave bool) error {
+	for len(notes) > wire.NFSEntriesMax || len(notes) > 0 && !leave {
+		n := min(len(notes), wire.NFSEntriesMax)
+		if err := rec.ask(ctx, &wire.PutNFSEntries{NFSEntries: wire.NFSEntries{List: notes[:n]}}, nil); err != nil {
 			return err
 		}
 		notes = notes[n:]
@@ -222,7 +222,7 @@ func (rec *Record) send(ctx context.Context, notes []wire.Note, leave bool) erro
 	if !leave {
 		return nil
 	}
-	return rec.ask(ctx, &wire.LeaveTenant{Notes: wire.Notes{List: notes}}, nil)
+	return rec.ask(ctx, &wire.LeaveNFSClient{NFSEntries: wire.NFSEntries{List: notes}}, nil)
 }
 
 // forget removes an open from the deferred opens. Manager.mu must be held.

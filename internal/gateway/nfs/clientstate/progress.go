@@ -63,15 +63,15 @@ func (r *Progress) fields(c *wire.Codec) {
 	})
 }
 
-func (r *Progress) encode() wire.Note {
+func (r *Progress) encode() wire.NFSEntry {
 	c := wire.Encoder(make([]byte, 0, 48+len(r.Bytes)))
 	r.fields(c)
-	return wire.Note{Key: progressKeys | uint64(r.Slot), Value: c.Bytes()}
+	return wire.NFSEntry{Key: progressKeys | uint64(r.Slot), Value: c.Bytes()}
 }
 
-func (a Answer) note() wire.Note { return (&Progress{Answer: a}).encode() }
+func (a Answer) note() wire.NFSEntry { return (&Progress{Answer: a}).encode() }
 
-func decodeProgress(n wire.Note) (r Progress, good bool) {
+func decodeProgress(n wire.NFSEntry) (r Progress, good bool) {
 	c := wire.Decoder(n.Value)
 	r.Slot = uint32(n.Key)
 	r.fields(c)

@@ -43,13 +43,13 @@ type Record struct {
 	inherited map[uint32]Progress
 	files     map[ashlar.Inode]*handles
 	unlogged  map[uint64]*unlogged
-	dropped   []wire.Note
+	dropped   []wire.NFSEntry
 	chores    *time.Timer // nil while there are none
 }
 
-func newRecord(mgr *Manager, m *term, who *Who, r *wire.Tenant) *Record {
+func newRecord(mgr *Manager, m *term, who *Who, r *wire.NFSClient) *Record {
 	rec := &Record{
-		manager: mgr, term: m, name: name{who.At, who.Name}, label: r.Label, keep: who.Keep, acting: masterconn.Acting{Host: m.session, Tenancy: wire.Tenancy{Turn: r.Turn}},
+		manager: mgr, term: m, name: name{who.At, who.Name}, label: r.Label, keep: who.Keep, acting: masterconn.Acting{Gateway: m.session, OnBehalf: wire.OnBehalf{ClientEpoch: r.ClientEpoch}},
 		logging: make(gate, 1), drained: make(chan struct{}), gone: make(chan struct{}),
 		inherited: map[uint32]Progress{}, files: map[ashlar.Inode]*handles{}, unlogged: map[uint64]*unlogged{},
 	}
@@ -148,8 +148,8 @@ func (rec *Record) clear(ctx context.Context, forget bool) error {
 	}
 	rec.forgetUnlogged()
 	rec.logging.leave() // the requests below may wait for leases, whose return needs this gate
-	for r := new(wire.TenantAnswer); !r.Yes; {
-		if err := rec.ask(ctx, &wire.ClearTenant{Forget: forget}, r); err != nil {
+	for r := new(wire.NFSClientAnswer); !r.Yes; {
+		if err := rec.ask(ctx, &wire.ClearNFSClient{Forget: forget}, r); err != nil {
 			return err
 		}
 	}
@@ -199,7 +199,7 @@ func (rec *Record) leave(why reason) {
 		return
 	}
 	defer rec.manager.leaving.leave()
-	var last []wire.Note
+	var last []wire.NFSEntry
 	if rec.State != nil {
 		for _, a := range rec.State.Parting() {
 			last = append(last, a.note())
@@ -210,7 +210,7 @@ func (rec *Record) leave(why reason) {
 		if why == expire && !rec.keep {
 			err = rec.clear(ctx, true)
 		} else {
-			err = rec.log(ctx, func(*unlogged) bool { return true }, func(notes []wire.Note) error { return rec.send(ctx, append(notes, last...), true) })
+			err = rec.log(ctx, func(*unlogged) bool { return true }, func(notes []wire.NFSEntry) error { return rec.send(ctx, append(notes, last...), true) })
 		}
 		if err == nil || ctx.Err() != nil || errors.Is(err, ashlar.Fenced) || errors.Is(err, ashlar.NoSession) {
 			return

@@ -24,7 +24,7 @@ type Who struct {
 	Label string
 	Keep  bool
 	// Load builds the protocol's state for a record that was just taken, from its notes in the order of their keys.
-	Load func(*Record, []wire.Note) ProtocolState
+	Load func(*Record, []wire.NFSEntry) ProtocolState
 }
 
 // ProtocolState is the state that an NFS protocol keeps for a client record.
@@ -77,8 +77,8 @@ func (mgr *Manager) resolve(ctx context.Context, m *term, who *Who) error {
 			return ErrMoved
 		}
 		defer mgr.taking.Give(who.machine(), 1)
-		var r wire.Tenant
-		if err := mgr.ask(ctx, m, &wire.FindTenant{ID: who.ID}, &r); err != nil {
+		var r wire.NFSClient
+		if err := mgr.ask(ctx, m, &wire.FindNFSClient{ID: who.ID}, &r); err != nil {
 			return err
 		}
 		n.name = r.Name
@@ -176,16 +176,16 @@ func (mgr *Manager) take(m *term, who *Who) (*Record, error) {
 	}
 	defer mgr.taking.Give(who.machine(), 1)
 	for at := who.At.String(); mgr.HasAddress(who.At); {
-		var r wire.Tenant
-		err := mgr.ask(m.ctx, m, &wire.FindTenant{At: at, Name: who.Name, Want: true}, &r)
+		var r wire.NFSClient
+		err := mgr.ask(m.ctx, m, &wire.FindNFSClient{At: at, Name: who.Name, Want: true}, &r)
 		switch {
 		case errors.Is(err, ashlar.NotExist) && who.Label != "":
 		case err != nil:
 			return nil, err
-		case r.Host != 0 && r.Host != m.session:
+		case r.Gateway != 0 && r.Gateway != m.session:
 			continue
 		}
-		err = mgr.ask(m.ctx, m, &wire.TakeTenant{At: at, Name: who.Name, Label: who.Label, Keep: who.Keep}, &r)
+		err = mgr.ask(m.ctx, m, &wire.TakeNFSClient{At: at, Name: who.Name, Label: who.Label, Keep: who.Keep}, &r)
 		if errors.Is(err, ashlar.Busy) {
 			continue
 		} else if err != nil {
@@ -206,10 +206,10 @@ func (mgr *Manager) take(m *term, who *Who) (*Record, error) {
 }
 
 // load reads a record's notes, and returns those that belong to the protocol.
-func (rec *Record) load() (notes []wire.Note, err error) {
+func (rec *Record) load() (notes []wire.NFSEntry, err error) {
 	for from, more := uint64(0), rec.acting.Number > 1; more; {
-		var r wire.Notes
-		if err := rec.ask(rec.term.ctx, &wire.GetNotes{From: from}, &r); err != nil {
+		var r wire.NFSEntries
+		if err := rec.ask(rec.term.ctx, &wire.GetNFSEntries{From: from}, &r); err != nil {
 			return nil, err
 		}
 		for _, n := range r.List {
@@ -219,7 +219,7 @@ func (rec *Record) load() (notes []wire.Note, err error) {
 				rec.inherited[progress.Slot] = progress
 			}
 		}
-		more = len(r.List) == wire.NotesMax
+		more = len(r.List) == wire.NFSEntriesMax
 	}
 	return notes, nil
 }

@@ -46,7 +46,7 @@ func TestAKeyIsRevokedAtItsLatestExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &countingLeader{Leader: leadertest.New(t)}
 		l.MustChange(func(tx meta.Tx) error {
-			_, err := authority.Add(tx, &wire.Key{Holder: wire.Holder{Kind: wire.HolderKey, ID: 7, Name: "web"}})
+			_, err := authority.Add(tx, &wire.Key{Holder: wire.Principal{Kind: wire.PrincipalKey, ID: 7, Name: "web"}})
 			return err
 		})
 		tracker := newTracker(l)
@@ -87,7 +87,7 @@ func TestUsesAreStoredRarelyAndSurviveTheTerm(t *testing.T) {
 		for range time.Hour / storeEvery {
 			<-time.After(storeEvery)
 			check(t, tracker.revokeExpired(t.Context()))
-			tracker.RecordUse(&wire.Holder{Kind: wire.HolderKey, ID: 7})
+			tracker.RecordUse(&wire.Principal{Kind: wire.PrincipalKey, ID: 7})
 			_, err := tracker.storeUses(t.Context())
 			check(t, err)
 		}

@@ -56,8 +56,8 @@ func (u *uses) merge(stored []wire.KeyDetails, after wire.KeyRef) []wire.KeyDeta
 }
 
 // RecordUse records that a client or node uses its key now. It changes only the leader's memory.
-func (t *Tracker) RecordUse(h *wire.Holder) {
-	if h.Kind != wire.HolderKey && h.Kind != wire.HolderNode {
+func (t *Tracker) RecordUse(h *wire.Principal) {
+	if h.Kind != wire.PrincipalKey && h.Kind != wire.PrincipalNode {
 		return
 	}
 	v, known := t.uses.byID.Load(h.ID)
@@ -71,10 +71,10 @@ func (t *Tracker) RecordUse(h *wire.Holder) {
 // recordConnections counts an open connection as a use. The leader's node needs no connection.
 func (t *Tracker) recordConnections() {
 	if own := t.ring.Credential(); own != nil {
-		t.RecordUse(&own.Holder)
+		t.RecordUse(&own.Principal)
 	}
 	for _, p := range t.peers() {
-		t.RecordUse(&p.Holder)
+		t.RecordUse(&p.Principal)
 	}
 }
 

@@ -155,7 +155,7 @@ func (t *trusted) nodesAmong(tx meta.Tx, revoked []wire.KeyID) (nodes []wire.Key
 			}
 			// S3 keys have no record, but a restore can also lose the record of a node.
 			_, restored := tx.Get(key.Restore())
-			isNode = k == nil && restored || k != nil && k.Holder.Kind == wire.HolderNode
+			isNode = k == nil && restored || k != nil && k.Holder.Kind == wire.PrincipalNode
 		}
 		if isNode {
 			nodes = append(nodes, id)
@@ -256,7 +256,7 @@ func admits(tx meta.Tx, s *authority.State, p *rpc.Peer) error {
 	if p.Local {
 		return nil
 	}
-	h := &p.Holder
+	h := &p.Principal
 	if err := trust.Admits(&s.Trust, h, p.Addr); err != nil || s.Phase == wire.RotationNone || h.Authority == nil {
 		return err
 	}
@@ -314,7 +314,7 @@ func (f *Manager) certify(ctx context.Context, r *rpc.Request) (wire.Message, er
 	return &wire.Certified{Certificate: certificate, Trust: t.forAdministrators()}, err
 }
 
-func keyEvent(h *wire.Holder, what string) *wire.Event {
+func keyEvent(h *wire.Principal, what string) *wire.Event {
 	return &wire.Event{Kind: wire.EventKey, Subject: h.String(), What: what + ", ID " + h.ID.String()}
 }
 
@@ -334,13 +334,13 @@ func (f *Manager) listKeys(ctx context.Context, r *rpc.Request) (wire.Message, e
 	var users []wire.SecretUser
 	seen := map[ashlar.Incarnation]bool{r.Peer.Incarnation: true}
 	for _, p := range f.peers() {
-		if p.Holder.Kind == wire.HolderSecret && !seen[p.Incarnation] && len(users) < wire.KeysPageMax {
+		if p.Principal.Kind == wire.PrincipalSecret && !seen[p.Incarnation] && len(users) < wire.KeysPageMax {
 			users, seen[p.Incarnation] = append(users, wire.SecretUser{Name: p.Name, Addr: p.Addr}), true
 		}
 	}
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
 		page, err := authority.List(tx, r.Msg.(*wire.ListKeys).After)
-		page.Caller, page.BySecret = r.Peer.Holder, users
+		page.Caller, page.BySecret = r.Peer.Principal, users
 		return page, err
 	})
 }

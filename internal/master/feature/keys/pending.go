@@ -55,7 +55,7 @@ func (f *Manager) rotationState(tx meta.Tx, t *trusted) (*wire.RotationState, er
 			s.StaleSecretFiles = append(s.StaleSecretFiles, name+": "+r.SecretFileError)
 		}
 		if s.Phase != wire.RotationNone && !bytes.Equal(r.Stored, s.Newest) {
-			s.Pending = append(s.Pending, wire.Pending{Cause: wire.PendingNode, Holder: wire.Holder{Kind: wire.HolderNode, Name: name}.String()})
+			s.Pending = append(s.Pending, wire.Pending{Cause: wire.PendingNode, Holder: wire.Principal{Kind: wire.PrincipalNode, Name: name}.String()})
 		}
 	}
 	if s.Phase == wire.RotationClients {
@@ -80,10 +80,10 @@ func (f *Manager) rotationState(tx meta.Tx, t *trusted) (*wire.RotationState, er
 func (f *Manager) pendingProcesses(newest []byte) (pending []wire.Pending) {
 	peers, done := f.peers(), map[ashlar.Incarnation]bool{}
 	for _, p := range peers {
-		done[p.Incarnation] = done[p.Incarnation] || bytes.Equal(p.Holder.Authority, newest)
+		done[p.Incarnation] = done[p.Incarnation] || bytes.Equal(p.Principal.Authority, newest)
 	}
 	for _, p := range peers {
-		if done[p.Incarnation] || p.Holder.Authority == nil {
+		if done[p.Incarnation] || p.Principal.Authority == nil {
 			continue
 		}
 		done[p.Incarnation] = true
@@ -91,18 +91,18 @@ func (f *Manager) pendingProcesses(newest []byte) (pending []wire.Pending) {
 		if !p.Build.RenewsCertificates() {
 			cause = wire.PendingOldRelease
 		}
-		pending = append(pending, wire.Pending{Cause: cause, Holder: p.Holder.String(), Process: p.Name + " at " + p.Addr})
+		pending = append(pending, wire.Pending{Cause: cause, Holder: p.Principal.String(), Process: p.Name + " at " + p.Addr})
 	}
 	return pending
 }
 
 // renewal is the progress of a node or a client key in a rotation.
 type renewal struct {
-	kind     wire.HolderKind
+	kind     wire.PrincipalKind
 	progress authority.Renewal
 }
 
-// renewals returns the progress of each holder with a valid key, by wire.Holder.String. A node has
+// renewals returns the progress of each holder with a valid key, by wire.Principal.String. A node has
 // several keys, of which the most advanced counts.
 func renewals(tx meta.Tx) (map[string]renewal, error) {
 	keys, err := authority.Valid(tx)
@@ -116,7 +116,7 @@ func renewals(tx meta.Tx) (map[string]renewal, error) {
 			return nil, err
 		}
 		name := k.Holder.String()
-		if other, ok := holders[name]; ok && k.Holder.Kind == wire.HolderNode {
+		if other, ok := holders[name]; ok && k.Holder.Kind == wire.PrincipalNode {
 			progress = max(progress, other.progress)
 		} else if ok { // after a metadata restore, two client keys can have one name, and each must be renewed
 			progress = min(progress, other.progress)
@@ -134,7 +134,7 @@ func appendPendingKeys(pending []wire.Pending, holders map[string]renewal) []wir
 	}
 	for _, name := range slices.Sorted(maps.Keys(holders)) {
 		switch h := holders[name]; {
-		case h.kind != wire.HolderKey || listed[name]:
+		case h.kind != wire.PrincipalKey || listed[name]:
 		case h.progress == authority.NotRenewed:
 			pending = append(pending, wire.Pending{Cause: wire.PendingAbsent, Holder: name})
 		case h.progress == authority.Issued:
@@ -149,6 +149,6 @@ func appendPendingKeys(pending []wire.Pending, holders map[string]renewal) []wir
 func markSurvivors(pending []wire.Pending, holders map[string]renewal) {
 	for i, p := range pending {
 		h := holders[p.Holder]
-		pending[i].Survives = h.progress != authority.NotRenewed && (p.Cause != wire.PendingOldRelease || h.kind == wire.HolderNode)
+		pending[i].Survives = h.progress != authority.NotRenewed && (p.Cause != wire.PendingOldRelease || h.kind == wire.PrincipalNode)
 	}
 }

@@ -62,7 +62,7 @@ func (f *Manager) secretIsUnused(tx meta.Tx) (bool, error) {
 			}
 		}
 	}
-	return !slices.ContainsFunc(f.peers(), func(p *rpc.Peer) bool { return p.Holder.Kind == wire.HolderSecret }), err
+	return !slices.ContainsFunc(f.peers(), func(p *rpc.Peer) bool { return p.Principal.Kind == wire.PrincipalSecret }), err
 }
 
 func (f *Manager) lacksCertificate(node string) bool {

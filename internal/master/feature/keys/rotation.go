@@ -152,7 +152,7 @@ const eventsMax = 100
 func (f *Manager) finish(tx meta.Tx, s *authority.State) (events []wire.Event, _ error) {
 	revoked, err := s.Finish(tx, f.term.ClusterTime())
 	for _, h := range revoked {
-		if h.Kind == wire.HolderKey && len(events) < eventsMax { // every node has a new key
+		if h.Kind == wire.PrincipalKey && len(events) < eventsMax { // every node has a new key
 			events = append(events, *keyEvent(&h, "revoked by the rotation"))
 		}
 	}

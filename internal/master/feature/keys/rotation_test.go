@@ -79,12 +79,12 @@ func (w *world) must(h rpc.Handler, by *rpc.Peer, m wire.Message) wire.Message {
 func (w *world) client(name string, forged bool) (*rpc.Peer, []byte) {
 	pair, err := trust.NewKeyPair()
 	w.check(err)
-	h := wire.Holder{Kind: wire.HolderKey, ID: trust.IDOf(pair.Public), Name: name}
+	h := wire.Principal{Kind: wire.PrincipalKey, ID: trust.IDOf(pair.Public), Name: name}
 	if !forged {
 		w.must(w.f.certify, n1, &wire.Certify{Holder: h, PublicKey: pair.Public})
 	}
 	h.Authority = w.trust().Authority
-	return &rpc.Peer{Role: wire.RoleClient, Name: name, Incarnation: ashlar.Incarnation(h.ID), Holder: h, Build: wire.ThisBuild()}, pair.Public
+	return &rpc.Peer{Role: wire.RoleClient, Name: name, Incarnation: ashlar.Incarnation(h.ID), Principal: h, Build: wire.ThisBuild()}, pair.Public
 }
 
 func (w *world) start() {
@@ -148,7 +148,7 @@ func TestARotationWaitsForEachKeyAndEachProcess(t *testing.T) {
 		pair, err := trust.NewKeyPair()
 		w.check(err)
 		w.must(w.f.renewCertificate, n1, &wire.RenewCertificate{Authority: w.trust().Authority, PublicKey: pair.Public})
-		web.Holder.Kind, web.Holder.Name = wire.HolderNode, "n1"
+		web.Principal.Kind, web.Principal.Name = wire.PrincipalNode, "n1"
 		expect(wire.PendingOldRelease, true)
 		w.peers = nil
 		w.advance(wire.RotationNone)
@@ -159,19 +159,19 @@ func TestTheOldCAGivesNoRightsUnderTheNewOne(t *testing.T) {
 	inWorld(t, func(w *world) {
 		unlisted, public := w.client("intruder", true)
 		raised, _ := w.client("web", false)
-		unlisted.Holder.Admin, raised.Holder.Admin = true, true
+		unlisted.Principal.Admin, raised.Principal.Admin = true, true
 		node := *unlisted
-		node.Role, node.Holder.Kind = wire.RoleNode, wire.HolderNode
+		node.Role, node.Principal.Kind = wire.RoleNode, wire.PrincipalNode
 		w.start()
 		w.advance(wire.RotationClients)
 		for _, p := range []*rpc.Peer{unlisted, raised, &node} {
 			_, sync := w.serve(w.f.syncTrust, p, &wire.SyncTrust{})
 			_, secret := w.serve(w.f.getSecret, p, &wire.GetSecret{})
 			_, renew := w.serve(w.f.renewCertificate, p, &wire.RenewCertificate{Authority: w.trust().Authority, PublicKey: public})
-			_, create := w.serve(w.f.certify, p, &wire.Certify{Holder: wire.Holder{Kind: wire.HolderKey, Name: "back"}, PublicKey: public})
+			_, create := w.serve(w.f.certify, p, &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalKey, Name: "back"}, PublicKey: public})
 			for _, err := range []error{sync, secret, renew, create} {
 				if !errors.Is(err, ashlar.Auth) {
-					t.Errorf("%v: %v", p.Holder, err)
+					t.Errorf("%v: %v", p.Principal, err)
 				}
 			}
 		}
@@ -210,7 +210,7 @@ func TestALateReportAndARemovedNodeDoNotKeepTheSecret(t *testing.T) {
 	inWorld(t, func(w *world) {
 		pair, err := trust.NewKeyPair()
 		w.check(err)
-		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n4"}, PublicKey: pair.Public})
+		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n4"}, PublicKey: pair.Public})
 		w.must(w.f.revoke, n1, &wire.Revoke{ID: trust.IDOf(pair.Public)})
 		w.MustChange(func(tx meta.Tx) error { key.StoreMark(tx, key.RetireSecret()); return nil })
 		w.must(w.f.syncTrust, n1, &wire.SyncTrust{Stored: w.trust().Authority, Invited: []string{"n4"}})
@@ -240,10 +240,10 @@ func TestAJoinWithoutALeaderRevokesOnlyTheEarlierCertificate(t *testing.T) {
 			return pair.Public
 		}
 		voucher, earlier, provisional, second := newKey(), newKey(), newKey(), newKey()
-		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n1"}, PublicKey: voucher})
-		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: "n2"}, PublicKey: earlier})
-		n2 := &rpc.Peer{Role: wire.RoleNode, Name: "n2", Holder: wire.Holder{
-			Kind: wire.HolderNode, Name: "n2", ID: trust.IDOf(voucher), Provisional: trust.IDOf(provisional), Authority: w.trust().Authority,
+		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}, PublicKey: voucher})
+		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n2"}, PublicKey: earlier})
+		n2 := &rpc.Peer{Role: wire.RoleNode, Name: "n2", Principal: wire.Principal{
+			Kind: wire.PrincipalNode, Name: "n2", ID: trust.IDOf(voucher), Provisional: trust.IDOf(provisional), Authority: w.trust().Authority,
 		}}
 		w.start()
 		w.advance(wire.RotationClients)

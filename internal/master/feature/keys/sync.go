@@ -75,15 +75,15 @@ func (f *Manager) recordReport(ctx context.Context, p *rpc.Peer, m *wire.SyncTru
 		f.reports.set(p, m, t.Newest())
 		f.progress.Notify()
 	}
-	if p.Holder.Kind != wire.HolderKey || t.Phase != wire.RotationClients || !bytes.Equal(m.Stored, t.Authority) {
+	if p.Principal.Kind != wire.PrincipalKey || t.Phase != wire.RotationClients || !bytes.Equal(m.Stored, t.Authority) {
 		return nil
 	}
-	was, err := leader.Query(f.l, func(tx meta.Tx) (authority.Renewal, error) { return authority.RenewalOf(tx, p.Holder.ID) })
+	was, err := leader.Query(f.l, func(tx meta.Tx) (authority.Renewal, error) { return authority.RenewalOf(tx, p.Principal.ID) })
 	if err != nil || was == authority.Stored {
 		return err
 	}
 	return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		return "certificate stored", authority.RecordRenewal(tx, m.Stored, p.Holder.ID, authority.Stored)
+		return "certificate stored", authority.RecordRenewal(tx, m.Stored, p.Principal.ID, authority.Stored)
 	})
 }
 
@@ -111,14 +111,14 @@ func (f *Manager) updateFor(ctx context.Context, p *rpc.Peer) (*wire.TrustUpdate
 // certificate says, because the old CA may be compromised.
 func (f *Manager) renewCertificate(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m, p := r.Msg.(*wire.RenewCertificate), r.Peer
-	q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: p.Name}, PublicKey: m.PublicKey, Hosts: m.Hosts}
+	q := &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: p.Name}, PublicKey: m.PublicKey, Hosts: m.Hosts}
 	if p.Role != wire.RoleNode {
-		k, err := leader.Query(f.l, func(tx meta.Tx) (*wire.Key, error) { return authority.Find(tx, p.Holder.ID) })
+		k, err := leader.Query(f.l, func(tx meta.Tx) (*wire.Key, error) { return authority.Find(tx, p.Principal.ID) })
 		if err != nil {
 			return nil, err
 		}
-		if k == nil || k.Holder.Kind != wire.HolderKey || trust.IDOf(m.PublicKey) != p.Holder.ID {
-			return nil, ashlar.E("renew certificate", ashlar.Auth, p.Holder.String(), errors.New("a client can renew only the listed key with which it is connected"))
+		if k == nil || k.Holder.Kind != wire.PrincipalKey || trust.IDOf(m.PublicKey) != p.Principal.ID {
+			return nil, ashlar.E("renew certificate", ashlar.Auth, p.Principal.String(), errors.New("a client can renew only the listed key with which it is connected"))
 		}
 		q.Holder = k.Holder
 	}
@@ -147,12 +147,12 @@ func (f *Manager) renewCertificate(ctx context.Context, r *rpc.Request) (wire.Me
 // completeJoin records the key of a node that has joined without a leader. It precedes the node's first
 // certificate, which during a rotation may be for another key.
 func (f *Manager) completeJoin(ctx context.Context, r *rpc.Request) error {
-	h := &r.Peer.Holder
+	h := &r.Peer.Principal
 	if h.Provisional == 0 {
 		return nil
 	}
 	return f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
-		k := &wire.Key{Holder: wire.Holder{Kind: wire.HolderNode, ID: h.Provisional, Name: h.Name}, Created: f.term.ClusterTime(), By: h.String()}
+		k := &wire.Key{Holder: wire.Principal{Kind: wire.PrincipalNode, ID: h.Provisional, Name: h.Name}, Created: f.term.ClusterTime(), By: h.String()}
 		if voucher, err := authority.Find(tx, h.ID); err != nil {
 			return nil, err
 		} else if voucher != nil { // so the revocation of the voucher lists this node
@@ -185,7 +185,7 @@ func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority
 	if err != nil {
 		return nil, err
 	}
-	k := wire.Key{Holder: m.Holder, Created: wall, By: r.Peer.Holder.String()}
+	k := wire.Key{Holder: m.Holder, Created: wall, By: r.Peer.Principal.String()}
 	k.Holder.ID = trust.IDOf(m.PublicKey)
 	if r.Peer.Role == wire.RoleNode && m.Inviter != "" {
 		k.By = m.Inviter
@@ -201,7 +201,7 @@ func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority
 		if !added || err != nil {
 			return nil, err
 		}
-		if _, joins := r.Msg.(*wire.Certify); joins && k.Holder.Kind == wire.HolderNode {
+		if _, joins := r.Msg.(*wire.Certify); joins && k.Holder.Kind == wire.PrincipalNode {
 			return takeName(tx, &k)
 		}
 		return keyEvent(&k.Holder, "created"), nil

@@ -13,8 +13,8 @@ import (
 // Admit records the key of a request if a restore has lost its record. It fails if the key is revoked
 // by that. A restore ends all sessions, so every client passes here before it can use a quick path.
 func (f *Manager) Admit(ctx context.Context, r *rpc.Request) error {
-	h := &r.Peer.Holder
-	if h.Kind != wire.HolderKey && h.Kind != wire.HolderNode {
+	h := &r.Peer.Principal
+	if h.Kind != wire.PrincipalKey && h.Kind != wire.PrincipalNode {
 		return nil
 	}
 	if _, done := f.listedKeys.Load(h.ID); done {

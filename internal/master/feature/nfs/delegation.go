@@ -12,7 +12,7 @@ import (
 
 // delegate serves wire.Delegate.
 func (f *Manager) delegate(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
-	if f.delegations.Contended(o.Body.(*wire.Delegate).Note.Delegated()) {
+	if f.delegations.Contended(o.Body.(*wire.Delegate).Entry.Delegated()) {
 		return nil, meta.ErrNotDelegable
 	}
 	return f.l.Evaluate(ctx, by, o, nil)
@@ -23,7 +23,7 @@ func (f *Manager) RecallDelegations(ctx context.Context, inos []ashlar.Inode) er
 	return f.delegations.Await(ctx, f.l, inos)
 }
 
-// putEntries serves wire.PutNotes, which may return delegations.
+// putEntries serves wire.PutNFSEntries, which may return delegations.
 func (f *Manager) putEntries(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
 	reply, err := f.l.Evaluate(ctx, by, o, nil)
 	if err == nil {

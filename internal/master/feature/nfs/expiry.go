@@ -35,12 +35,12 @@ const (
 )
 
 // RemoveBlocker removes an expired client whose lock another client wants.
-func (f *Manager) RemoveBlocker(ctx context.Context, turn wire.Turn) error {
+func (f *Manager) RemoveBlocker(ctx context.Context, turn wire.ClientEpoch) error {
 	return f.removeExpired(ctx, turn, expiredInTheWay)
 }
 
 // removeExpired removes a client if it is still expired in an ownership epoch.
-func (f *Manager) removeExpired(ctx context.Context, turn wire.Turn, why string) error {
+func (f *Manager) removeExpired(ctx context.Context, turn wire.ClientEpoch, why string) error {
 	return leader.ChangeUntilDone(ctx, f.l, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
 		removed, more, note, err := meta.RemoveExpiredClient(tx, env, turn)
 		if removed != nil {
@@ -62,7 +62,7 @@ func (f *Manager) RemoveConflicting(ctx context.Context, o *wire.Operation) erro
 	if len(opens) == 0 {
 		return nil
 	}
-	var rivals []wire.Turn
+	var rivals []wire.ClientEpoch
 	err := f.l.Read(func(tx meta.Tx) (err error) {
 		rivals, err = meta.NFSClients(tx).ExpiredRivals(o.For.ID, opens)
 		return err
@@ -75,14 +75,14 @@ func (f *Manager) RemoveConflicting(ctx context.Context, o *wire.Operation) erro
 
 // expiredClient is what the sweep knows of an expired client.
 type expiredClient struct {
-	wire.Lapse
+	wire.NFSExpiry
 	machine string
 	size    int // as it counts against expiredStateMax
 }
 
 // sweepExpired removes the expired clients that keep a lock request waiting, are too old, or exceed
 // expiredStateMax. known is the result of the previous sweep, which saves counting again.
-func (f *Manager) sweepExpired(ctx context.Context, known map[wire.Lapse]expiredClient) (map[wire.Lapse]expiredClient, error) {
+func (f *Manager) sweepExpired(ctx context.Context, known map[wire.NFSExpiry]expiredClient) (map[wire.NFSExpiry]expiredClient, error) {
 	all, err := f.expiredClients(known)
 	if err != nil || len(all) == 0 {
 		return nil, err
@@ -98,22 +98,22 @@ func (f *Manager) sweepExpired(ctx context.Context, known map[wire.Lapse]expired
 		return nil, err
 	}
 	var kept []expiredClient
-	known = map[wire.Lapse]expiredClient{}
+	known = map[wire.NFSExpiry]expiredClient{}
 	for _, x := range all {
 		switch {
 		case blockers[x.ID]:
-			err = f.removeExpired(ctx, x.Turn, expiredInTheWay)
+			err = f.removeExpired(ctx, x.ClientEpoch, expiredInTheWay)
 		case time.Duration(now-x.Since) > expiredTimeMax:
-			err = f.removeExpired(ctx, x.Turn, expiredTooLong)
+			err = f.removeExpired(ctx, x.ClientEpoch, expiredTooLong)
 		default:
-			kept, known[x.Lapse] = append(kept, x), x
+			kept, known[x.NFSExpiry] = append(kept, x), x
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
 	for _, x := range surplus(kept, expiredStateMax) {
-		if err := f.removeExpired(ctx, x.Turn, expiredTooMany); err != nil {
+		if err := f.removeExpired(ctx, x.ClientEpoch, expiredTooMany); err != nil {
 			return nil, err
 		}
 	}
@@ -121,9 +121,9 @@ func (f *Manager) sweepExpired(ctx context.Context, known map[wire.Lapse]expired
 }
 
 // expiredClients returns all expired clients.
-func (f *Manager) expiredClients(known map[wire.Lapse]expiredClient) (all []expiredClient, err error) {
+func (f *Manager) expiredClients(known map[wire.NFSExpiry]expiredClient) (all []expiredClient, err error) {
 	err = f.l.Read(func(tx meta.Tx) (err error) {
-		var expiries []wire.Lapse
+		var expiries []wire.NFSExpiry
 		if expiries, err = meta.NFSClients(tx).Expiries(0, math.MaxInt); err != nil {
 			return err
 		}

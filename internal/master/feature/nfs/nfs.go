@@ -24,7 +24,7 @@ const (
 	LeaseTime = 90 * time.Second
 	// SweepEvery is how often the leader checks for expired client records.
 	SweepEvery = 5 * time.Second
-	// findWait limits FindTenant, and watchWait limits the watch requests.
+	// findWait limits FindNFSClient, and watchWait limits the watch requests.
 	findWait  = time.Second
 	watchWait = 30 * time.Second
 )
@@ -38,8 +38,8 @@ type Manager struct {
 
 	// Only expireClients uses these fields.
 	swept    clock.Time
-	unhosted map[wire.Turn]clock.Time // since when each record has had no gateway
-	expired  map[wire.Lapse]expiredClient
+	unhosted map[wire.ClientEpoch]clock.Time // since when each record has had no gateway
+	expired  map[wire.NFSExpiry]expiredClient
 }
 
 // New returns the Manager of a term.
@@ -52,12 +52,12 @@ func New(l leader.Leader) *Manager {
 func (f *Manager) Feature() leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
-			{Request: &wire.FindTenant{}, InSession: f.findClient},
-			{Request: &wire.WatchTenants{}, InSession: f.watchClients},
-			{Request: &wire.LeaveTenant{}, InSession: f.releaseClient, Audit: audit.None},
-			{Request: &wire.ClearTenant{}, InSession: f.releaseClient, Audit: audit.Evicted},
-			{Request: &wire.LabelTenant{}, Audit: audit.Displaced},
-			{Request: &wire.PutNotes{}, InSession: f.putEntries, Audit: audit.None, Wakes: &f.term.Wakeups.Closed},
+			{Request: &wire.FindNFSClient{}, InSession: f.findClient},
+			{Request: &wire.WatchNFSClients{}, InSession: f.watchClients},
+			{Request: &wire.LeaveNFSClient{}, InSession: f.releaseClient, Audit: audit.None},
+			{Request: &wire.ClearNFSClient{}, InSession: f.releaseClient, Audit: audit.Evicted},
+			{Request: &wire.LabelNFSClient{}, Audit: audit.Displaced},
+			{Request: &wire.PutNFSEntries{}, InSession: f.putEntries, Audit: audit.None, Wakes: &f.term.Wakeups.Closed},
 			{Request: &wire.Delegate{}, InSession: f.delegate, Audit: audit.None},
 			{Request: &wire.WatchDelegations{}, InSession: f.watchDelegations},
 			{Request: &wire.CountDelegations{}, Serve: f.countDelegations},
@@ -68,10 +68,10 @@ func (f *Manager) Feature() leader.Feature {
 	}
 }
 
-// findClient serves wire.FindTenant. With Want, it asks the record's gateway to release it, and waits briefly.
+// findClient serves wire.FindNFSClient. With Want, it asks the record's gateway to release it, and waits briefly.
 func (f *Manager) findClient(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
 	find := func() (wire.Message, error) { return f.l.Evaluate(ctx, by, o, nil) }
-	if !o.Body.(*wire.FindTenant).Want {
+	if !o.Body.(*wire.FindNFSClient).Want {
 		return find()
 	}
 	wait, cancel := f.term.WithTimeout(ctx, findWait)
@@ -83,7 +83,7 @@ func (f *Manager) findClient(ctx context.Context, by *rpc.Peer, o *wire.Operatio
 func (f *Manager) watchClients(ctx context.Context, _ *rpc.Peer, o *wire.Operation) (wire.Message, error) {
 	ctx, cancel := f.term.WithTimeout(ctx, watchWait)
 	defer cancel()
-	return f.wanted.Watch(ctx, o.Session, o.Body.(*wire.WatchTenants).Known.Turns), nil
+	return f.wanted.Watch(ctx, o.Session, o.Body.(*wire.WatchNFSClients).Known.Clients), nil
 }
 
 // releaseClient releases or clears a record, and wakes the gateways that wait for it.
@@ -104,26 +104,26 @@ func (f *Manager) expireClients(ctx context.Context) error {
 	if now.Sub(f.swept) > 3*SweepEvery { // the leader was stalled, so gateways may have been unable to take records
 		before = nil
 	}
-	all, err := leader.Query(f.l, func(tx meta.Tx) ([]*wire.Tenant, error) { return meta.NFSClients(tx).List(0, math.MaxInt) })
+	all, err := leader.Query(f.l, func(tx meta.Tx) ([]*wire.NFSClient, error) { return meta.NFSClients(tx).List(0, math.MaxInt) })
 	if err != nil {
 		return err
 	}
-	f.swept, f.unhosted = now, map[wire.Turn]clock.Time{}
-	expired := map[wire.Turn]bool{}
+	f.swept, f.unhosted = now, map[wire.ClientEpoch]clock.Time{}
+	expired := map[wire.ClientEpoch]bool{}
 	for expiry := range f.expired {
-		expired[expiry.Turn] = true
+		expired[expiry.ClientEpoch] = true
 	}
 	var first error
 	for _, x := range all {
-		switch since, seen := before[x.Turn]; {
-		case x.Host != 0 || expired[x.Turn]:
+		switch since, seen := before[x.ClientEpoch]; {
+		case x.Gateway != 0 || expired[x.ClientEpoch]:
 		case !seen:
-			f.unhosted[x.Turn] = now
+			f.unhosted[x.ClientEpoch] = now
 		case now.Sub(since) < LeaseTime:
-			f.unhosted[x.Turn] = since
+			f.unhosted[x.ClientEpoch] = since
 		default: // the transaction does nothing if a gateway has taken the record meanwhile
 			first = cmp.Or(first, leader.ChangeUntilDone(ctx, f.l, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
-				return meta.ExpireNFSClient(tx, env, x.Turn)
+				return meta.ExpireNFSClient(tx, env, x.ClientEpoch)
 			}))
 		}
 	}

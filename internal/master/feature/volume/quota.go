@@ -18,7 +18,7 @@ import (
 // QuotaLog adds an event for each quota that a path loses through an operation other than wire.SetQuota.
 type QuotaLog struct{ Term *leader.Term }
 
-func (q QuotaLog) QuotasChanged(tx meta.Tx, id ashlar.SessionID, by *wire.Holder, changes []namespace.QuotaChange) error {
+func (q QuotaLog) QuotasChanged(tx meta.Tx, id ashlar.SessionID, by *wire.Principal, changes []namespace.QuotaChange) error {
 	s, err := session.Live(tx, id)
 	if err != nil {
 		return err

@@ -138,7 +138,7 @@ func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 	if s.Keys >= wire.KeysMax {
 		return fail(ashlar.TooBig, fmt.Sprintf("the cluster has reached its lifetime limit of %d keys, including revoked keys", wire.KeysMax))
 	}
-	if h.Kind == wire.HolderKey {
+	if h.Kind == wire.PrincipalKey {
 		if _, taken := tx.Get(key.HolderName(h.Name)); taken {
 			return fail(ashlar.Exist, "a key with this name already exists")
 		}
@@ -151,11 +151,11 @@ func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 }
 
 // flaw says why there can be no such holder, "" if there can.
-func flaw(h *wire.Holder) string {
+func flaw(h *wire.Principal) string {
 	switch {
-	case h.Kind != wire.HolderNode && h.Kind != wire.HolderKey:
+	case h.Kind != wire.PrincipalNode && h.Kind != wire.PrincipalKey:
 		return "the certificate must be for a node or for a client key"
-	case h.Kind == wire.HolderKey && (h.Name == "secret" || h.Name == "token"):
+	case h.Kind == wire.PrincipalKey && (h.Name == "secret" || h.Name == "token"):
 		return "this name is reserved, because the event log uses it for other credentials"
 	case h.Administers() && (h.ReadOnly || h.Squash || len(h.Volumes) > 0):
 		return "an administrator key cannot be read-only, squashed or restricted to volumes, because it could create an unrestricted key"
@@ -174,7 +174,7 @@ func Find(tx key.Tx, id wire.KeyID) (*wire.Key, error) {
 
 // Revoke revokes a key and returns its holder, nil if it was revoked before. Its name is free
 // for another.
-func Revoke(tx key.Tx, now int64, id wire.KeyID) (*wire.Holder, error) {
+func Revoke(tx key.Tx, now int64, id wire.KeyID) (*wire.Principal, error) {
 	k, err := Find(tx, id)
 	switch {
 	case err != nil:
@@ -212,7 +212,7 @@ func (s *State) revoke(tx key.Tx, now int64, k wire.Key) error {
 }
 
 // RevokeEarlier revokes the other certificates of the node that h names, and returns their number.
-func RevokeEarlier(tx key.Tx, now int64, h *wire.Holder) (revoked int, err error) {
+func RevokeEarlier(tx key.Tx, now int64, h *wire.Principal) (revoked int, err error) {
 	keys, err := keysOfNode(tx, h.Name)
 	for _, k := range keys {
 		if k.Holder.ID == h.ID || k.Revoked != 0 {
@@ -238,7 +238,7 @@ func keysOfNode(tx key.Tx, name string) (keys []wire.Key, err error) {
 			return nil, err
 		}
 		for _, k := range page.Keys {
-			if after = k.Holder.ID; k.Holder.Kind == wire.HolderNode && k.Holder.Name == name {
+			if after = k.Holder.ID; k.Holder.Kind == wire.PrincipalNode && k.Holder.Name == name {
 				keys = append(keys, k)
 			}
 		}

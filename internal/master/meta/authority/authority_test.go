@@ -27,7 +27,7 @@ func TestAKeyIsWhatItWasMadeUntilItIsRevoked(t *testing.T) {
 	tx := founded(t)
 	add := func(id wire.KeyID, name string, r wire.Rights, changes bool, want error) {
 		t.Helper()
-		changed, err := Add(tx, &wire.Key{Holder: wire.Holder{Kind: wire.HolderKey, ID: id, Name: name, Rights: r}})
+		changed, err := Add(tx, &wire.Key{Holder: wire.Principal{Kind: wire.PrincipalKey, ID: id, Name: name, Rights: r}})
 		if changed != changes || !errors.Is(err, want) {
 			t.Errorf("changed %v, %v; want %v, %v", changed, err, changes, want)
 		}
@@ -83,7 +83,7 @@ func TestALateSwitchDoesNotUndoALaterOne(t *testing.T) {
 func TestKeysAreListedInPages(t *testing.T) {
 	tx := founded(t)
 	for id := range wire.KeyID(wire.KeysPageMax + 1) {
-		if _, err := Add(tx, &wire.Key{Holder: wire.Holder{Kind: wire.HolderNode, ID: (id + 1) << 53, Name: fmt.Sprint(id)}}); err != nil {
+		if _, err := Add(tx, &wire.Key{Holder: wire.Principal{Kind: wire.PrincipalNode, ID: (id + 1) << 53, Name: fmt.Sprint(id)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -96,8 +96,10 @@ func TestKeysAreListedInPages(t *testing.T) {
 
 func TestRevokingAnUnlistedKeyLeavesItsNameToTheListedKey(t *testing.T) {
 	tx := founded(t)
-	web := func(id wire.KeyID) wire.Holder { return wire.Holder{Kind: wire.HolderKey, ID: id, Name: "web"} }
-	adopt := func(h wire.Holder, wantAdopted, wantRevoked bool) {
+	web := func(id wire.KeyID) wire.Principal {
+		return wire.Principal{Kind: wire.PrincipalKey, ID: id, Name: "web"}
+	}
+	adopt := func(h wire.Principal, wantAdopted, wantRevoked bool) {
 		t.Helper()
 		if adopted, revoked, err := Adopt(tx, 5, &h); adopted != wantAdopted || revoked != wantRevoked || err != nil {
 			t.Errorf("key %v: adopted %v, revoked %v, %v", h.ID, adopted, revoked, err)
@@ -109,7 +111,7 @@ func TestRevokingAnUnlistedKeyLeavesItsNameToTheListedKey(t *testing.T) {
 	}
 	adopt(web(1), false, false)
 	adopt(web(2), true, true)
-	adopt(wire.Holder{Kind: wire.HolderNode, ID: 3, Name: "n3"}, true, false)
+	adopt(wire.Principal{Kind: wire.PrincipalNode, ID: 3, Name: "n3"}, true, false)
 	if _, err := Add(tx, &wire.Key{Holder: web(4)}); !errors.Is(err, ashlar.Exist) {
 		t.Errorf("a third key with the name: %v", err)
 	}

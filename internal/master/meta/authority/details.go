@@ -34,7 +34,7 @@ func EndedByExpiry(tx key.Tx, id wire.KeyID) (bool, error) {
 }
 
 // SetDetails evaluates wire.SetKeyDetails. It returns the key's holder, or nil if nothing has changed or the key is unknown.
-func SetDetails(tx key.Tx, now int64, m *wire.SetKeyDetails) (*wire.Holder, error) {
+func SetDetails(tx key.Tx, now int64, m *wire.SetKeyDetails) (*wire.Principal, error) {
 	var k record
 	known, err := key.Load(tx, key.Holder(uint64(m.ID)), &k)
 	if err != nil {
@@ -48,7 +48,7 @@ func SetDetails(tx key.Tx, now int64, m *wire.SetKeyDetails) (*wire.Holder, erro
 	switch {
 	case k.Revoked != 0 || d.Expires != 0 && d.Expires <= now:
 		why = "the key was revoked or has expired; create a new key"
-	case k.Holder.Kind == wire.HolderNode:
+	case k.Holder.Kind == wire.PrincipalNode:
 		why = "the key of a node has no owner and does not expire"
 	case m.Expires != 0 && m.Expires <= now:
 		why = "the expiry must be in the future; to end the key now, revoke it"

@@ -58,7 +58,7 @@ func (s *State) Switch(tx key.Tx, now int64, bridge []byte) {
 }
 
 // Finish discards the old CA. It revokes the keys that have no certificate from the new CA, and returns their holders.
-func (s *State) Finish(tx key.Tx, now int64) (revoked []wire.Holder, _ error) {
+func (s *State) Finish(tx key.Tx, now int64) (revoked []wire.Principal, _ error) {
 	keys, err := Valid(tx)
 	if err != nil {
 		return nil, err

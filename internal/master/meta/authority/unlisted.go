@@ -13,7 +13,7 @@ const unknownCreator = "(unknown)"
 
 // Adopt records an unlisted key, so that it can be listed and revoked. It reports whether it did.
 // A client key is revoked at once after the change wire.RevokeUnlisted.
-func Adopt(tx key.Tx, now int64, h *wire.Holder) (adopted, revoked bool, err error) {
+func Adopt(tx key.Tx, now int64, h *wire.Principal) (adopted, revoked bool, err error) {
 	s, err := Load(tx)
 	if _, listed := tx.Get(key.Holder(uint64(h.ID))); err != nil || listed || s.Version == 0 || s.Keys >= wire.KeysMax {
 		return false, false, err
@@ -21,7 +21,7 @@ func Adopt(tx key.Tx, now int64, h *wire.Holder) (adopted, revoked bool, err err
 	s.Keys++
 	key.Store(tx, key.Authority(), s)
 	key.Store(tx, key.Holder(uint64(h.ID)), &record{wire.Key{Holder: *h, Created: now, By: unknownCreator}})
-	if h.Kind != wire.HolderKey {
+	if h.Kind != wire.PrincipalKey {
 		return true, false, nil
 	}
 	if RevokesUnlisted(tx) {

@@ -12,7 +12,7 @@ import (
 
 // ExpiredHolder is the error of a request that conflicts with a lock of an expired NFS client. Nothing was
 // done. The caller removes the NFS client and evaluates the request again.
-type ExpiredHolder struct{ wire.Turn }
+type ExpiredHolder struct{ wire.ClientEpoch }
 
 func (e *ExpiredHolder) Error() string {
 	return fmt.Sprintf("the lock is held by NFS client %d, whose lease has expired", uint64(e.ID))
@@ -29,7 +29,7 @@ func (o *op) checkExpiredHolders(t *table, s ashlar.SessionID, l *wire.Lock) err
 		case err != nil:
 			return err
 		case lapsed && h.session != s:
-			return &ExpiredHolder{lapse.Turn}
+			return &ExpiredHolder{lapse.ClientEpoch}
 		}
 	}
 	return nil

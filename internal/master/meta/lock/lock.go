@@ -69,7 +69,7 @@ type Env struct {
 	// Expired tells whether a session has ended without being closed; nil for no.
 	Expired func(ashlar.SessionID) bool
 	// LeaseExpiry tells whether a holder is an expired NFS client; nil for no.
-	LeaseExpiry func(ashlar.SessionID) (wire.Lapse, bool, error)
+	LeaseExpiry func(ashlar.SessionID) (wire.NFSExpiry, bool, error)
 }
 
 // Call is one operation to evaluate.

@@ -151,7 +151,7 @@ func (o *Op) committable(m *wire.Commit) (*Inode, error) {
 		return nil, err
 	case m.Layer != i.Object.Layer || m.Gen != i.Object.Gen:
 		return nil, o.Fail(ashlar.WrongGeneration, "")
-	case m.Set.Valid&^(wire.SetBehind|wire.CommitClosed) != 0:
+	case m.Set.Valid&^(wire.SetDeferredTimes|wire.CommitClosed) != 0:
 		return nil, o.Reject(ashlar.Invalid, "the request to record a file's new size and times also sets other attributes (a bug or version mismatch in the sender)")
 	}
 	if err := o.maySetAttr(bufferedTimes(&m.Set), i); err != nil {
@@ -167,8 +167,8 @@ func (o *Op) committable(m *wire.Commit) (*Inode, error) {
 }
 
 // bufferedTimes is times set under a lease as the operation that it stands for.
-func bufferedTimes(b *wire.Behind) *wire.SetAttr {
-	return &wire.SetAttr{Valid: b.Valid & wire.SetBehind, Atime: b.Atime, Mtime: b.Mtime}
+func bufferedTimes(b *wire.DeferredTimes) *wire.SetAttr {
+	return &wire.SetAttr{Valid: b.Valid & wire.SetDeferredTimes, Atime: b.Atime, Mtime: b.Mtime}
 }
 
 // written notes data that was written.

@@ -81,7 +81,7 @@ type Call struct {
 	Session ashlar.SessionID
 	Cred    *ashlar.Cred
 	Body    wire.Message
-	By      *wire.Holder // the key that asks, nil for who administers
+	By      *wire.Principal // the key that asks, nil for who administers
 	// Client is as in wire.Operation.
 	Client ashlar.Incarnation
 	// Given is the number of the inode to be made, 0 for the next one.
@@ -163,8 +163,8 @@ func (o *Op) read(body wire.Message) (reply wire.Message, ok bool, err error) {
 		reply, err = o.lookup(m)
 	case *wire.GetAttr:
 		reply, err = o.getAttr(m)
-	case *wire.FindHome:
-		reply, err = o.findHome(m)
+	case *wire.FindParent:
+		reply, err = o.findParent(m)
 	case *wire.FindPath:
 		reply, err = o.findPath(m)
 	case *wire.Readlink:
@@ -185,13 +185,13 @@ func (o *Op) read(body wire.Message) (reply wire.Message, ok bool, err error) {
 		reply, err = o.quota().statFS(m.Inode, false)
 	case *wire.StatSpace:
 		reply, err = o.quota().statFS(m.Inode, true)
-	case *wire.GetAllowance:
-		reply, err = o.quota().getAllowance(m)
+	case *wire.GetSpaceReservation:
+		reply, err = o.quota().getReservation(m)
 	case *wire.GetQuotas:
 		reply, err = o.quota().getQuotas(m)
 	case *wire.GetOwnerQuotas:
 		reply, err = o.owners().getOwnerQuotas(m)
-	case *wire.GetRoom:
+	case *wire.GetFreeSpace:
 		reply, err = o.owners().getQuotaSpace(m)
 	case *wire.Access:
 		reply, err = o.access(m)

@@ -24,7 +24,7 @@ type Op struct {
 	// The caller, as in Call.
 	Cred    *ashlar.Cred
 	Session ashlar.SessionID
-	By      *wire.Holder
+	By      *wire.Principal
 	Client  ashlar.Incarnation
 
 	// ForClient hides trashed inodes and holders, and makes the operation wait for a rollback.

@@ -120,8 +120,8 @@ func (oq ownerQuotas) bytesLeft(i *Inode) (user, group uint64) {
 	return remaining[0], remaining[1]
 }
 
-// getQuotaSpace evaluates wire.GetRoom.
-func (oq ownerQuotas) getQuotaSpace(m *wire.GetRoom) (wire.Message, error) {
+// getQuotaSpace evaluates wire.GetFreeSpace.
+func (oq ownerQuotas) getQuotaSpace(m *wire.GetFreeSpace) (wire.Message, error) {
 	oq.op.Name = "statfs"
 	i, err := oq.op.Inode(m.Inode)
 	if err != nil {
@@ -131,7 +131,7 @@ func (oq ownerQuotas) getQuotaSpace(m *wire.GetRoom) (wire.Message, error) {
 		return nil, err
 	}
 	oq.op.UseVolumeOf(i)
-	r := &wire.Room{Tree: math.MaxUint64, ByOwner: oq.table() != nil}
+	r := &wire.FreeSpace{Tree: math.MaxUint64, ByOwner: oq.table() != nil}
 	oq.op.around(i.Attr.Project, func(a *account) { r.Tree = min(r.Tree, left(a.Bytes, a.BytesLimit)) })
 	r.User, r.Group = oq.bytesLeft(i)
 	return r, oq.op.Damage

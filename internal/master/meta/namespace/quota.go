@@ -345,8 +345,8 @@ func (dq directoryQuotas) statFS(ino ashlar.Inode, diskInodes bool) (wire.Messag
 	return r, dq.op.Damage
 }
 
-// getAllowance evaluates wire.GetAllowance.
-func (dq directoryQuotas) getAllowance(m *wire.GetAllowance) (wire.Message, error) {
+// getReservation evaluates wire.GetSpaceReservation.
+func (dq directoryQuotas) getReservation(m *wire.GetSpaceReservation) (wire.Message, error) {
 	dq.op.Name = "reserve quota space"
 	i, err := dq.op.Inode(m.Inode)
 	if err != nil {
@@ -356,7 +356,7 @@ func (dq directoryQuotas) getAllowance(m *wire.GetAllowance) (wire.Message, erro
 	if err != nil {
 		return nil, err
 	}
-	r := &wire.AllowanceReply{Bytes: math.MaxUint64, Ms: math.MaxUint32}
+	r := &wire.SpaceReservation{Bytes: math.MaxUint64, Ms: math.MaxUint32}
 	for _, pool := range dq.op.pools().all(i.Volume, vol) { // the client does not know which of them its files get
 		bytes, d := dq.op.Env.Space.Allow(pool, dq.op.Session)
 		r.Bytes, r.Ms = min(r.Bytes, bytes), min(r.Ms, uint32(d.Milliseconds()))

@@ -22,7 +22,7 @@ type QuotaChange struct {
 // QuotaLog records such changes in the transaction of their operation.
 type QuotaLog interface {
 	// QuotasChanged fails only if a record is damaged. by is nil for an administrator.
-	QuotasChanged(tx key.Tx, session ashlar.SessionID, by *wire.Holder, changes []QuotaChange) error
+	QuotasChanged(tx key.Tx, session ashlar.SessionID, by *wire.Principal, changes []QuotaChange) error
 }
 
 // noteQuota notes the quota of a directory that is about to be removed or renamed, if it has one.

@@ -52,8 +52,8 @@ func (o *Op) getAttr(m *wire.GetAttr) (wire.Message, error) {
 	return o.entry(i), nil
 }
 
-// findHome evaluates wire.FindHome.
-func (o *Op) findHome(m *wire.FindHome) (wire.Message, error) {
+// findParent evaluates wire.FindParent.
+func (o *Op) findParent(m *wire.FindParent) (wire.Message, error) {
 	o.Name = "find directory"
 	i, err := o.Inode(m.Inode)
 	if err != nil {

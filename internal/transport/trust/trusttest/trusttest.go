@@ -42,7 +42,7 @@ func (c *Cluster) check(err error) {
 func (c *Cluster) Authority() *trust.Authority { return c.authority }
 
 // Credential returns a new credential.
-func (c *Cluster) Credential(h wire.Holder, hosts ...string) *trust.Credential {
+func (c *Cluster) Credential(h wire.Principal, hosts ...string) *trust.Credential {
 	key, err := trust.NewKeyPair()
 	c.check(err)
 	der, err := c.authority.Issue(&wire.Certify{Holder: h, PublicKey: key.Public, Hosts: hosts}, time.Now())
@@ -54,7 +54,7 @@ func (c *Cluster) Credential(h wire.Holder, hosts ...string) *trust.Credential {
 
 // Node returns the key ring of a new node.
 func (c *Cluster) Node(name string, hosts ...string) *trust.KeyRing {
-	r := trust.NewKeyRing(c.secret, c.Credential(wire.Holder{Kind: wire.HolderNode, Name: name}, hosts...))
+	r := trust.NewKeyRing(c.secret, c.Credential(wire.Principal{Kind: wire.PrincipalNode, Name: name}, hosts...))
 	r.SetTrust(c.trust)
 	c.nodes = append(c.nodes, r)
 	return r
@@ -62,7 +62,7 @@ func (c *Cluster) Node(name string, hosts ...string) *trust.KeyRing {
 
 // Key returns the key ring of a client with a new key.
 func (c *Cluster) Key(name string, rights wire.Rights) *trust.KeyRing {
-	return trust.NewKeyRing(nil, c.Credential(wire.Holder{Kind: wire.HolderKey, Name: name, Rights: rights}))
+	return trust.NewKeyRing(nil, c.Credential(wire.Principal{Kind: wire.PrincipalKey, Name: name, Rights: rights}))
 }
 
 // Change changes what the nodes know.
@@ -80,5 +80,5 @@ func (c *Cluster) Change(f func(*wire.Trust)) {
 
 // Revoke revokes the credential of a key ring.
 func (c *Cluster) Revoke(r *trust.KeyRing) {
-	c.Change(func(t *wire.Trust) { t.Revoked = append(t.Revoked, r.Credential().Holder.ID) })
+	c.Change(func(t *wire.Trust) { t.Revoked = append(t.Revoked, r.Credential().Principal.ID) })
 }

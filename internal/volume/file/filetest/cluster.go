@@ -285,8 +285,8 @@ func (cl *Client) do(ctx context.Context, in *ashlar.SessionID, cred ashlar.Cred
 	c := cl.c
 	c.mu.Lock()
 	o := &wire.Operation{Session: cl.session, Cred: cred, Body: body, Leases: cl.holder != nil}
-	if a := masterconn.ActingIn(ctx); a != nil && wire.OfTenant(body) {
-		in, o.For = &a.Host, a.Tenancy
+	if a := masterconn.ActingIn(ctx); a != nil && wire.AllowedOnBehalf(body) {
+		in, o.For = &a.Gateway, a.OnBehalf
 	}
 	if in != nil && (*in == 0 || *in != cl.Session()) {
 		c.mu.Unlock()

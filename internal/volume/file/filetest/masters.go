@@ -71,16 +71,16 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 	case *wire.WatchDelegations:
 		return c.delegations.Watch(ctx, o.Session), nil
 	case *wire.Delegate:
-		if c.delegations.Contended(m.Note.Delegated()) {
+		if c.delegations.Contended(m.Entry.Delegated()) {
 			return nil, meta.ErrNotDelegable
 		}
-	case *wire.FindTenant:
+	case *wire.FindNFSClient:
 		if m.Want {
 			return c.wanted.Await(ctx, o.Session, func() (wire.Message, error) { return c.evaluate(o) })
 		}
-	case *wire.WatchTenants:
-		return c.wanted.Watch(ctx, o.Session, m.Known.Turns), nil
-	case *wire.LeaveTenant, *wire.ClearTenant, *wire.PutNotes:
+	case *wire.WatchNFSClients:
+		return c.wanted.Watch(ctx, o.Session, m.Known.Clients), nil
+	case *wire.LeaveNFSClient, *wire.ClearNFSClient, *wire.PutNFSEntries:
 		defer c.delegations.Returned()
 		defer c.wanted.Left(o.Session, o.For.ID)
 		defer func() { _ = c.back(o.Session, nil, nil) }() // for files that were closed
@@ -249,7 +249,7 @@ func (c *Cluster) evaluatePastLapsed(env *meta.Env, o *wire.Operation) (wire.Mes
 			if h == nil {
 				return r, err
 			}
-			lapsed = append(lapsed, h.Turn)
+			lapsed = append(lapsed, h.ClientEpoch)
 		}
 		var more bool
 		if _, more, _, err = meta.RemoveExpiredClient(&c.tx, env, lapsed[0]); !more {

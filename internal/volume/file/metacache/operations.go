@@ -66,10 +66,10 @@ func (t *Tree) Entry(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode) (w
 	return e, err
 }
 
-// Home returns the directory that holds the first name of an inode. It fails as wire.FindHome does.
+// Home returns the directory that holds the first name of an inode. It fails as wire.FindParent does.
 func (t *Tree) Home(ctx context.Context, ino ashlar.Inode) (ashlar.Attr, error) {
 	var e wire.Entry
-	err := t.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.FindHome{Inode: ino}, &e)
+	err := t.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.FindParent{Inode: ino}, &e)
 	return e.Attr, err
 }
 
@@ -262,8 +262,8 @@ func (t *Tree) StatSpace(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode
 }
 
 // QuotaHeadroom returns by how much quotas allow a file to grow.
-func (t *Tree) QuotaHeadroom(ctx context.Context, ino ashlar.Inode) (wire.Room, error) {
-	var r wire.Room
-	err := t.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetRoom{Inode: ino}, &r)
+func (t *Tree) QuotaHeadroom(ctx context.Context, ino ashlar.Inode) (wire.FreeSpace, error) {
+	var r wire.FreeSpace
+	err := t.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetFreeSpace{Inode: ino}, &r)
 	return r, err
 }

@@ -80,7 +80,7 @@ func (m *ordered) after(ctx context.Context, body, reply wire.Message, ask func(
 // independent reports whether an operation depends on no change in the change buffer.
 func independent(body wire.Message) bool {
 	switch body.(type) {
-	case *wire.Release, *wire.ReturnLeases, *wire.ReserveInodes, *wire.RaiseLeases, *wire.GetAllowance, *wire.ReturnLocks:
+	case *wire.Release, *wire.ReturnLeases, *wire.ReserveInodes, *wire.RaiseLeases, *wire.GetSpaceReservation, *wire.ReturnLocks:
 		return true
 	}
 	return false

@@ -151,7 +151,7 @@ type File struct {
 	Base     Content // as the mount last knew it from the masters
 	Sent     Content // to which its last commit leads
 	Mtime    int64   // of its last write
-	Times    wire.Behind
+	Times    wire.DeferredTimes
 	Deleted  bool  // by its own mount
 	Failures uint8 // recoveries in which the chunkservers could not store it
 }
