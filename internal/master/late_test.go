@@ -311,7 +311,7 @@ func TestASlowAbandonedChangeDelaysOnlyTheReadsOfItsSession(t *testing.T) {
 	})
 }
 
-// I-7: the client sends no hello after it gives up, like a partitioned, killed or older client.
+// I-7: the client sends no hello after it gives up, like a partitioned or killed client.
 func TestAWaitingUnlinkEndsWithItsDeadlineOrConnection(t *testing.T) {
 	for _, waitsFor := range []string{"recall", "evaluator"} {
 		for _, end := range []string{"deadline", "connection"} {

@@ -151,7 +151,7 @@ func TestACloneDoesNotReplaceWritesMadeDuringItsFreeze(t *testing.T) {
 		"from its record": func(d *discard, need *meta.NeedLayerChange) error {
 			stored, err := leader.Query(d.lead(), func(tx meta.Tx) (*meta.NeedLayerChange, error) { return pendingLayerChange(tx, need.Layer) })
 			if err != nil || stored.Op.If != nil {
-				d.t.Fatalf("an older master cannot read the record: %v", err)
+				d.t.Fatalf("cannot read the record, or it has a precondition: %v", err)
 			}
 			d.lead().runLayerChange(stored, nil)
 			return nil

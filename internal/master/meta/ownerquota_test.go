@@ -290,7 +290,7 @@ func TestClientsLearnOfOwnerQuotas(t *testing.T) {
 	if r := *w.Must(&wire.GetFreeSpace{Inode: f}).(*wire.FreeSpace); r != (wire.FreeSpace{Tree: math.MaxUint64, User: 7, Group: 9, ByOwner: true}) {
 		t.Errorf("room: %+v", r)
 	}
-	// Clients before 0.13.0 know only StatFS, and the flag in the result of a journal.
+	// StatFS and the flag in the result of a journal also show the quota.
 	if r := w.Must(&wire.StatFS{Inode: f}).(*wire.StatFSReply); r.Left != 7 || r.InodesLeft != math.MaxUint64 {
 		t.Errorf("without a limit on inodes: %+v", r)
 	}

@@ -25,11 +25,11 @@ type State struct {
 }
 
 func (s *State) Fields(c *wire.Codec) {
-	rotated := key.Extended(c, s.Phase != wire.RotationNone || len(s.Bridges) > 0)
+	version := key.VersionSince(c, 1, 2)
 	s.Trust.Fields(c)
 	wire.Blob(c, &s.EncryptedKey, wire.KeyBytesMax)
 	wire.U32(c, &s.Keys)
-	if rotated {
+	if version >= 2 {
 		s.Rotation.Fields(c)
 		wire.Blob(c, &s.OtherEncryptedKey, wire.KeyBytesMax)
 	}

@@ -34,16 +34,6 @@ func VersionSince(c *wire.Codec, oldest, v uint8) uint8 {
 	return got
 }
 
-// Extended codes the version of a record that has version 2 only if it uses the fields of that version.
-// It reports whether the version is 2.
-func Extended(c *wire.Codec, extended bool) bool {
-	if extended || c.Reading() {
-		return VersionSince(c, 1, 2) == 2
-	}
-	Version(c, 1)
-	return false
-}
-
 // Decode reads a record from a value; all of the value must be used.
 func Decode(value []byte, r Record) error {
 	c := wire.Decoder(value)

@@ -126,10 +126,10 @@ func TestAMemberThatMayHaveMissedAChangeIsNotPromoted(t *testing.T) {
 				r.write(v, g)
 			}
 		}},
-		"the primary is of an earlier release": {[]int{2}, func(*rig) {}},
-		"the member is of an earlier release":  {[]int{1}, func(*rig) {}},
-		"the primary was downgraded":           {nil, func(r *rig) { r.released[2] = true; r.start(2) }},
-		"an earlier release led": {nil, func(r *rig) {
+		"the primary does not track changes": {[]int{2}, func(*rig) {}},
+		"the replica does not track changes": {[]int{1}, func(*rig) {}},
+		"the primary was downgraded":         {nil, func(r *rig) { r.released[2] = true; r.start(2) }},
+		"the list is of another epoch": {nil, func(r *rig) {
 			for _, g := range r.view().Groups {
 				g.Epoch++
 				putGroup(&r.mem, g)
