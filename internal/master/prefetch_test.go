@@ -31,7 +31,7 @@ func TestTheEvaluatorReadsNoColdKeysOfAStoreThatExceedsItsCache(t *testing.T) {
 			case op.Kind != errfs.Read:
 			case strings.Contains(stack, "leasing.(*Tables).Evaluate"):
 				byEvaluator.Add(1)
-			case strings.Contains(stack, "(*lead).prefetch"):
+			case strings.Contains(stack, "(*leaderCore).prefetch"):
 				byPrefetch.Add(1)
 			}
 			return nil

@@ -21,7 +21,7 @@ const leftIn = 4
 
 // serveChunks serves a disk for each list of chunks. They hold one group, in which the first inSync disks are in sync.
 // The first disk records gens. It returns the number of pages that were requested.
-func serveChunks(server *rpc.Server, inSync int, gens []wire.ObjectGen, disks ...[]wire.ChunkSummary) *atomic.Int32 {
+func serveChunks(server handlers, inSync int, gens []wire.ObjectGen, disks ...[]wire.ChunkSummary) *atomic.Int32 {
 	g, pages := ashlar.Group{ID: 1, Pool: 1, Epoch: leftIn + 1}, new(atomic.Int32)
 	for i := range disks {
 		g.Members = append(g.Members, ashlar.Member{Disk: ashlar.DiskID(i + 1), State: ashlar.InSync})
@@ -70,7 +70,7 @@ func TestARestoreFindsTheChunksThatARebuiltCatalogLacks(t *testing.T) {
 			chunk := wire.ChunkSummary{Size: ashlar.ChunkSizeFile, End: 1}
 			chunk.Layer = ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 100)
 			disks := append(make([][]wire.ChunkSummary, c.rebuilt), []wire.ChunkSummary{chunk})
-			reconcileWith(t, func(s *rpc.Server) {
+			reconcileWith(t, func(s handlers) {
 				serveChunks(s, c.inSync, []wire.ObjectGen{{Layer: chunk.Layer, Gen: c.gen}}, disks...)
 				s.Handle((&wire.GetContentEnd{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 					return &wire.ContentEnd{}, nil
@@ -97,7 +97,7 @@ func TestARestoreTakesALostChunkFromTheBestReplica(t *testing.T) {
 	older, newer := wire.ChunkSummary{ChunkKey: k, Size: ashlar.ChunkSizeFile, End: 1}, wire.ChunkSummary{ChunkKey: k, Size: ashlar.ChunkSizeFile, End: 2}
 	for inSync, worse := range map[int]wire.ChunkSummary{2: older, 3: {ChunkKey: k}} {
 		synctest.Test(t, func(t *testing.T) {
-			reconcileWith(t, func(s *rpc.Server) {
+			reconcileWith(t, func(s handlers) {
 				serveChunks(s, inSync, nil, nil, []wire.ChunkSummary{newer}, []wire.ChunkSummary{worse})
 				s.Handle((&wire.ListRebuiltGroups{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 					return &wire.RebuiltGroups{Groups: []ashlar.PGID{1}}, nil
@@ -118,7 +118,7 @@ func TestARestoreTakesASizeFromAnOutOfSyncReplicaThatHasMissedNoWrite(t *testing
 	k := wire.ChunkKey{Layer: ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 100)}
 	for changed, current := range map[ashlar.Epoch]bool{0: false, leftIn - 1: true, leftIn: true, leftIn + 1: false} {
 		synctest.Test(t, func(t *testing.T) {
-			reconcileWith(t, func(s *rpc.Server) {
+			reconcileWith(t, func(s handlers) {
 				serveChunks(s, 1, nil, []wire.ChunkSummary{{ChunkKey: k}}, []wire.ChunkSummary{{ChunkKey: k, Size: size, End: end}})
 				s.Handle((&wire.GetContentEpoch{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 					return &wire.ContentEpoch{Epoch: changed}, nil
@@ -173,7 +173,7 @@ func TestARestoreTakesADamagedChunkFromAnotherReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var pages *atomic.Int32
-				reconcileWith(t, func(s *rpc.Server) { pages = serveChunks(s, c.inSync, nil, c.disks...) }, func(r *reconciliation) {
+				reconcileWith(t, func(s handlers) { pages = serveChunks(s, c.inSync, nil, c.disks...) }, func(r *reconciliation) {
 					all := filesOf(t, r)
 					if len(all) != files || int(pages.Load()) > 1+len(c.disks) {
 						t.Fatalf("the restore has found %d files in %d pages", len(all), pages.Load())

@@ -100,7 +100,7 @@ func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrashAndOfRevokedKeys(t *testin
 }
 
 // reconcileWith reconciles empty metadata with a node whose handlers serve installs, and then calls check.
-func reconcileWith(t *testing.T, serve func(*rpc.Server), check func(*reconciliation)) {
+func reconcileWith(t *testing.T, serve func(handlers), check func(*reconciliation)) {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -113,7 +113,19 @@ func reconcileWith(t *testing.T, serve func(*rpc.Server), check func(*reconcilia
 	server, client := rpc.NewServer(id, rpc.ServerOptions{}), rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
 	defer server.Close()
 	defer client.Close()
-	serve(server)
+	// Unless serve replaces these handlers, no catalog was rebuilt, and only the stored ends of chunks are known.
+	served := handlers{}
+	for kind, reply := range map[wire.Kind]wire.Message{
+		(&wire.ListRebuiltGroups{}).Kind(): &wire.RebuiltGroups{},
+		(&wire.GetContentEpoch{}).Kind():   &wire.ContentEpoch{},
+		(&wire.GetContentEnd{}).Kind():     &wire.ContentEnd{},
+	} {
+		served.Handle(kind, func(context.Context, *rpc.Request) (wire.Message, error) { return reply, nil })
+	}
+	serve(served)
+	for kind, h := range served {
+		server.Handle(kind, h.usual)
+	}
 	cfg := &Config{Name: "n1", Addr: c.peers[0].Addr, Dir: c.dir, FS: c.fs, Cluster: testCluster, RPC: client, Clock: clock.Real, Logger: testLogger("n1")}
 	cfg.recovery = newRecovery()
 	ln, err := c.net.Listen(cfg.Addr)
@@ -131,7 +143,7 @@ func reconcileWith(t *testing.T, serve func(*rpc.Server), check func(*reconcilia
 }
 
 // serveHalfMadeFreeze serves two disks that are in sync in one group. Only one of them has made a freeze.
-func serveHalfMadeFreeze(server *rpc.Server, frozen wire.UUID) {
+func serveHalfMadeFreeze(server handlers, frozen wire.UUID) {
 	g := ashlar.Group{ID: 1, Pool: 1, Epoch: 5, Members: []ashlar.Member{{Disk: 1, State: ashlar.InSync}, {Disk: 2, State: ashlar.InSync}}}
 	node := &wire.NodeContents{Name: "n1", Disks: make([]wire.DiskContents, 2)}
 	for i := range node.Disks {
@@ -155,7 +167,7 @@ func TestARestoreThatFindsAnUnknownFreezeComparesTheReplicas(t *testing.T) {
 	for name, frozen := range map[string]wire.UUID{"first replica": {1}, "second replica": {2}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				reconcileWith(t, func(s *rpc.Server) { serveHalfMadeFreeze(s, frozen) }, func(r *reconciliation) {
+				reconcileWith(t, func(s handlers) { serveHalfMadeFreeze(s, frozen) }, func(r *reconciliation) {
 					v, err := placement.Load(r.tx)
 					if err != nil {
 						t.Fatal(err)
