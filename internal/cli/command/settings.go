@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -64,16 +63,4 @@ func GivesFlag(c *cobra.Command, except ...string) (given bool) {
 		given = given || f.Changed && f.Name != "force" && !slices.Contains(except, f.Name)
 	})
 	return given
-}
-
-// AsFields converts settings to text. A list gets one item on each line.
-func AsFields(settings map[string]any) SettingValues {
-	out := SettingValues{}
-	for name, value := range settings {
-		if list, ok := value.([]string); ok {
-			value = strings.Join(list, "\n")
-		}
-		out[name] = fmt.Sprint(value)
-	}
-	return out
 }

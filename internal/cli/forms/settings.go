@@ -174,7 +174,7 @@ func consoleUserValues(ctx context.Context, a *admin.Conn, call console.Call) co
 func diskValues(l *choiceLookup) command.SettingValues {
 	for _, d := range l.Status.Disks {
 		if fmt.Sprint(d.ID) == l.Args[0] {
-			return command.AsFields(map[string]any{"labels": d.Labels})
+			return command.SettingValues{"labels": strings.Join(d.Labels, "\n")}
 		}
 	}
 	return nil
@@ -248,7 +248,7 @@ func keyValues(ctx context.Context, a *admin.Conn, call console.Call) command.Se
 
 func metadataValues(l *choiceLookup) command.SettingValues {
 	if m := l.Status.MetadataBackup; m != nil {
-		return command.AsFields(map[string]any{"interval": command.ExactSpan(m.Interval, "0"), "keep": m.Keep})
+		return command.SettingValues{"interval": command.ExactSpan(m.Interval, "0"), "keep": fmt.Sprint(m.Keep)}
 	}
 	return nil
 }
