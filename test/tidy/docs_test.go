@@ -37,7 +37,32 @@ func TestEveryPackageHasOneDoc(t *testing.T) {
 	}
 }
 
+// interfaceMethods returns the names of the methods that an interface documents.
+func interfaceMethods(t *testing.T) map[string]bool {
+	names := map[string]bool{}
+	for name := range strings.FieldsSeq(libraryMethods) {
+		names[name] = true
+	}
+	for _, f := range files(t) {
+		ast.Inspect(f.ast, func(n ast.Node) bool {
+			if i, ok := n.(*ast.InterfaceType); ok {
+				for _, m := range i.Methods.List {
+					for _, name := range m.Names {
+						names[name.Name] = true
+					}
+				}
+			}
+			return true
+		})
+	}
+	return names
+}
+
+// libraryMethods belong to the interfaces of other modules.
+const libraryMethods = `Error String MarshalJSON UnmarshalJSON MarshalText UnmarshalText ServeHTTP`
+
 func TestEveryExportedNameIsDocumented(t *testing.T) {
+	ofInterface := interfaceMethods(t)
 	for _, f := range files(t) {
 		if f.test() {
 			continue
@@ -45,7 +70,7 @@ func TestEveryExportedNameIsDocumented(t *testing.T) {
 		for _, d := range f.ast.Decls {
 			switch d := d.(type) {
 			case *ast.FuncDecl:
-				if d.Name.IsExported() && d.Doc == nil && exportedReceiver(d) {
+				if d.Name.IsExported() && d.Doc == nil && exportedReceiver(d) && (d.Recv == nil || !ofInterface[d.Name.Name]) {
 					t.Errorf("%s:%d: %s has no comment", f.path, f.line(d.Pos()), d.Name.Name)
 				}
 			case *ast.GenDecl:

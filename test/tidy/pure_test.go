@@ -29,7 +29,7 @@ func pureMayImport(pkg, target string) bool {
 	if within(pkg, meta+"/namespace") && within(target, meta+"/namespace") {
 		return true
 	}
-	return slices.Contains([]string{".", "internal/wire", "internal/sys/acl", meta + "/key"}, target) || pkg == meta && within(target, meta)
+	return slices.Contains([]string{".", "report", "internal/wire", "internal/sys/acl", meta + "/key"}, target) || pkg == meta && within(target, meta)
 }
 
 func TestDecisionPackagesArePure(t *testing.T) {

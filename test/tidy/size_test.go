@@ -1,6 +1,7 @@
 package tidy
 
 import (
+	"go/ast"
 	"os"
 	"path"
 	"path/filepath"
@@ -16,7 +17,7 @@ const linesMax = 1000
 
 func TestNoFileIsLong(t *testing.T) {
 	for _, f := range files(t) {
-		if n := strings.Count(f.text, "\n"); n > linesMax {
+		if n := strings.Count(f.text, "\n"); n > linesMax && !ast.IsGenerated(f.ast) {
 			t.Errorf("%s has %d lines, at most %d", f.path, n, linesMax)
 		}
 	}

@@ -1,4 +1,4 @@
-// Wiregen generates the encodings of the messages in package wire from their declarations. Run it with
+// Command wiregen generates the encodings of the messages in package wire from their declarations. Run it with
 // `go generate ./internal/wire`. The comment of package wire describes the directives and tags.
 package main
 
