@@ -10,7 +10,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // ScheduleDocuments is the name prefix of the documents schedule/NAME. Each of them holds a
@@ -23,7 +22,7 @@ const (
 	ScheduleNameMax = 32  // bytes of a name
 	// ScheduledVolumeMax and ScheduledImageMax limit the snapshots that all schedules together retain
 	// of one volume or image. They leave capacity for manual snapshots, backups and rollbacks.
-	ScheduledVolumeMax = wire.SnapshotsMax - 100
+	ScheduledVolumeMax = 900
 	ScheduledImageMax  = 240
 )
 

@@ -128,11 +128,38 @@ func TestALaterCapabilityIsActivatedWhenAllNodesHaveIt(t *testing.T) {
 					t.Fatalf("got %v, want a refusal that names the node", err)
 				}
 				c.do(conn, &wire.PutDocuments{Documents: []wire.Document{{Name: "gateway/old", Version: gateway.Revision, Delete: true}}}, gateway)
-				c.administrator().Problem(wire.ProblemUpgradeUnfinished, "ashlar upgrade finish")
 				if err := activate(c); err != nil || c.activeCapability() != wire.LatestCapability {
 					t.Errorf("capability %d is active: %v", c.activeCapability(), err)
 				}
 			})
 		})
 	}
+}
+
+func TestAdviceDuringAnUpgradeNodeByNodeLeadsToAHealthyCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		a := c.administrator()
+
+		c.stop("m3")
+		old := c.previousRelease(wire.RoleNode, "m3")
+		if err := old.Call(c.ctx(), c.peer(c.leader().master.cfg.Name).Addr, &wire.GetCapability{}, &wire.ActiveCapability{}); !errors.Is(err, ashlar.Version) {
+			t.Fatalf("an outdated node gets %v, want a refusal", err)
+		}
+		a.Problem(wire.ProblemNodeOutdated, "node m3 is refused.*\nupgrade the node, and restart it")
+		old.Close()
+		c.start(c.peer("m3"))
+		a.Healthy()
+
+		c.change(func(tx meta.Tx, _ *meta.Env) error {
+			key.StoreNumber(tx, key.Capability(), uint64(wire.LatestCapability-1))
+			return nil
+		})
+		a.Problem(wire.ProblemUpgradeUnfinished, "run `ashlar upgrade finish`")
+		if err := c.adminConn().FinishUpgrade(c.ctx()); err != nil {
+			t.Fatal(err)
+		}
+		a.Healthy()
+	})
 }

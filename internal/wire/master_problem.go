@@ -82,5 +82,5 @@ const (
 	ProblemS3Lifecycle       = "s3_lifecycle"
 	ProblemKeyExpiring       = "key_expiring"
 	ProblemAlertUndelivered  = "alert_undelivered"
-	ProblemOther             = "other" // said by a leader of a release without kinds
+	ProblemOther             = "other" // a problem without a kind of its own
 )

@@ -3,6 +3,7 @@ package poolcmd
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -236,7 +237,7 @@ volumes or images, you need --force.
 			if err != nil {
 				return err
 			}
-			if len(given) == 0 {
+			if reflect.DeepEqual(*m, admin.PoolOptions{}) { // 0 leaves a setting unchanged
 				return command.NothingToSet(c)
 			}
 			m.Force = force

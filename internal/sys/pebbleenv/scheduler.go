@@ -96,6 +96,7 @@ func (c *Scheduler) grant() {
 	}
 }
 
+// Register notes the database whose compactions are scheduled.
 func (c *Scheduler) Register(_ int, db pebble.DBForCompaction) { c.db = db }
 
 // Unregister implements pebble.CompactionScheduler: the engine is not asked any more.
@@ -108,6 +109,7 @@ func (c *Scheduler) Unregister() {
 	}
 }
 
+// TrySchedule reports whether a compaction may start now.
 func (c *Scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
