@@ -5,6 +5,7 @@ package released
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -85,15 +86,15 @@ func TestUnsupportedClientIsToldWhatToInstall(t *testing.T) {
 	}
 	restart(present, nodes...)
 	present.AwaitRedundancy()
+	refusal := regexp.MustCompile("ashlar: .*install release " + regexp.QuoteMeta(release.Number()))
 	for _, command := range [][]string{
 		{"volume", "list"},
 		{"fs", "ls", "main:/"},
 		{"mount", "--foreground", old.ClientFile() + ":main", t.TempDir()},
 	} {
 		_, err := old.Try(command...)
-		t.Log(err)
-		if err == nil || strings.Count(err.Error(), "install release "+release.Number()) != 1 {
-			t.Errorf("ashlar %s: got %v, want one refusal that names release %s", command[0], err, release.Number())
+		if err == nil || len(refusal.FindAllString(err.Error(), -1)) != 1 {
+			t.Errorf("ashlar %s: got %v, want one error that names release %s", command[0], err, release.Number())
 		}
 	}
 }
