@@ -33,7 +33,7 @@ type Config struct {
 	// NodeFile is the certificate file of this machine's node. It is used if it is readable and
 	// Key is empty.
 	NodeFile string
-	// NodeAddr is the address of that node, as host:port. Since 0.16.0.
+	// NodeAddr is the address of that node, as host:port.
 	NodeAddr string
 
 	// File is the client file that LoadConfig has read, if any. When the cluster's masters

@@ -16,7 +16,7 @@ import (
 )
 
 // PublishedDirectory is a directory that one NFS client mounts by a secret path. Gateways never list that
-// path, so other programs at the client's address cannot find the directory. Since 0.16.0.
+// path, so other programs at the client's address cannot find the directory.
 type PublishedDirectory struct {
 	Volume string       `json:"volume"`           // name of the volume
 	Path   string       `json:"path"`             // absolute path of the directory in the volume

@@ -127,7 +127,6 @@ func (c *Conn) AcceptLoss(ctx context.Context, plan *report.Loss, progress ScanP
 }
 
 // PlanRestoredDisk returns the groups that would lose writes through [Conn.AcceptDisk]. It changes nothing.
-// Since 0.16.0.
 func (c *Conn) PlanRestoredDisk(ctx context.Context, id ashlar.DiskID) (*report.Loss, error) {
 	return c.callLoss(ctx, &wire.PlanLoss{Disks: []ashlar.DiskID{id}, Restored: true})
 }

@@ -32,7 +32,7 @@ type MetadataBackupSettings struct {
 	Interval  *time.Duration // between two backups; 0 turns automatic backups off
 	Keep      *int           // number of backups to retain
 	Directory *string        // extra directory on every master that receives each backup; "" for none
-	Force     bool           // allows a lower Keep that deletes backups; since 0.16.0
+	Force     bool           // allows a lower Keep that deletes backups
 }
 
 // SetMetadataBackup changes the automatic backups of the metadata. [Conn.Status] reports the settings.

@@ -22,7 +22,7 @@ type NodeRoles struct {
 	Chunkserver bool // the node's disks
 	Gateway     bool // the node's iSCSI, NFS and SMB services
 	// Certificate says that the node has lost its last role, and its certificates were revoked. It is
-	// ignored in arguments. Since 0.16.0.
+	// ignored in arguments.
 	Certificate bool
 }
 
@@ -100,7 +100,6 @@ func (c *Conn) RemoveRoles(ctx context.Context, name string, roles NodeRoles) (r
 }
 
 // ForceRemoveRoles is [Conn.RemoveRoles], but it also removes a master that [Conn.RemoveMaster] refuses to remove.
-// Since 0.16.0.
 func (c *Conn) ForceRemoveRoles(ctx context.Context, name string, roles NodeRoles) (removed NodeRoles, err error) {
 	return c.removeRoles(ctx, name, roles, true)
 }

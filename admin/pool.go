@@ -36,10 +36,10 @@ type PoolOptions struct {
 	RepairBandwidth uint64
 	// RepairAfter is how long a disk may be absent before its replicas are recreated elsewhere.
 	RepairAfter time.Duration
-	// Force allows an update that lowers Replicas, WriteMin or Domain of a pool in use. Since 0.16.0.
+	// Force allows an update that lowers Replicas, WriteMin or Domain of a pool in use.
 	Force bool
 	// Provisional keeps the status reporting the pool if Replicas and WriteMin are below their defaults.
-	// Without it, such values count as a decision. It also allows more replicas than failure domains. Since 0.16.0.
+	// Without it, such values count as a decision. It also allows more replicas than failure domains.
 	Provisional bool
 }
 
@@ -82,7 +82,7 @@ func (c *Conn) DeletePool(ctx context.Context, name string) error {
 }
 
 // DeletePoolAndTrash is [Conn.DeletePool], but it first erases the pool's deleted volumes and images from the
-// trash. It describes those that it has erased, even if it fails. Since 0.16.0.
+// trash. It describes those that it has erased, even if it fails.
 func (c *Conn) DeletePoolAndTrash(ctx context.Context, name string) (erased []string, err error) {
 	return c.deletePool(ctx, name, true)
 }

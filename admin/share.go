@@ -39,9 +39,9 @@ type Share struct {
 	// Users lists the users and @groups that may connect. Empty allows all.
 	Users []string `json:"users"`
 	// Team gives each connected user the group [Share.TeamGID], so that the users can work on each other's
-	// files. The ACLs of the files must name that group. "ashlar share add --team" sets them. Since 0.16.0.
+	// files. The ACLs of the files must name that group. "ashlar share add --team" sets them.
 	Team bool `json:"team"`
-	// TeamGID is the team's group. [Share.Check] chooses it for a new team. Since 0.16.0.
+	// TeamGID is the team's group. [Share.Check] chooses it for a new team.
 	TeamGID uint32 `json:"team_gid,omitempty"`
 	// Mode selects shared locks or durable handles. The default is ShareLocks.
 	Mode ShareMode `json:"mode"`

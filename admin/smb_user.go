@@ -29,7 +29,7 @@ type SMBUser struct {
 	Name      string `json:"name"`   // name of the account
 	Encrypted []byte `json:"sealed"` // hash of the password, encrypted like Account.Encrypted
 	// CreateAccount makes the gateways provide the Unix account, with the IDs [SMBAccountUID] and
-	// [SMBAccountGID]. Since 0.13.0.
+	// [SMBAccountGID].
 	CreateAccount bool `json:"create_account,omitempty"`
 }
 

@@ -27,9 +27,9 @@ type Trust struct {
 	EncryptData bool `json:"encrypt_data"`
 	// SecretRetired is set if the cluster no longer accepts the cluster secret for authentication.
 	SecretRetired bool `json:"secret_retired"`
-	// Rotating is set while [Conn.RotateTrust] has not finished, so that two authorities are valid. Since 0.16.0.
+	// Rotating is set while [Conn.RotateTrust] has not finished, so that two authorities are valid.
 	Rotating bool `json:"rotating"`
-	// Pending lists the nodes and clients for which the rotation waits. Since 0.16.0.
+	// Pending lists the nodes and clients for which the rotation waits.
 	Pending []Pending `json:"pending"`
 	// Caller is the name of this connection's key, "node:NAME" or "secret".
 	Caller string `json:"caller"`

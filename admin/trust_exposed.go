@@ -11,7 +11,7 @@ import (
 )
 
 // ExposedCredentials are credentials of one kind that an administrator could have read or created, and
-// that [Conn.RotateTrust] does not replace. Since 0.16.0.
+// that [Conn.RotateTrust] does not replace.
 type ExposedCredentials struct {
 	Kind    string   `json:"kind"`
 	Names   []string `json:"names"`
@@ -35,7 +35,7 @@ var exposedRecords = []struct {
 }
 
 // ExposedCredentials lists the credentials that you must review after an administrator's access was
-// misused. Since 0.16.0.
+// misused.
 func (c *Conn) ExposedCredentials(ctx context.Context) ([]ExposedCredentials, error) {
 	keys, err := c.listKeys(ctx)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // rotationTimeout is how long RotateTrust waits for a node or process that may only be slow or restarting.
 const rotationTimeout = 20 * time.Second
 
-// RotateOptions holds the options of [Conn.RotateTrust]. Since 0.16.0.
+// RotateOptions holds the options of [Conn.RotateTrust].
 type RotateOptions struct {
 	// Force finishes the rotation although nodes or clients have not renewed their certificates. They lose their access.
 	// So do the clients that have only the cluster secret.
@@ -27,7 +27,7 @@ type RotateOptions struct {
 	Progress StepProgress
 }
 
-// Rotation is the result of [Conn.RotateTrust]. Since 0.16.0.
+// Rotation is the result of [Conn.RotateTrust].
 type Rotation struct {
 	// Started is false if nothing was changed, because clients may depend on the cluster secret.
 	Started bool `json:"started"`
@@ -41,7 +41,7 @@ type Rotation struct {
 	StaleSecretFiles []string `json:"stale_secret_files"`
 }
 
-// Pending is a node or client for which a rotation waits. Since 0.16.0.
+// Pending is a node or client for which a rotation waits.
 type Pending struct {
 	Key     string `json:"key"`               // the name of its key, "node:NAME" or "secret"
 	Process string `json:"process,omitempty"` // "NAME at ADDRESS", if it is connected
@@ -102,7 +102,7 @@ func fingerprint(certificate []byte) string { return fmt.Sprintf("%x", sha256.Su
 
 // RotateTrust replaces the certificate authority, the key that signs access grants, and the cluster secret,
 // or continues an unfinished rotation. Nodes and running clients renew their certificates without an
-// interruption. Since 0.16.0.
+// interruption.
 //
 // Without Force, RotateTrust fails with [ashlar.Busy] if a node or client has not renewed its certificate.
 // The result lists them. The old authority then stays valid, and the masters finish the rotation when the

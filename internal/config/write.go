@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -157,12 +156,3 @@ func MasterTexts(ms []Master) []string {
 }
 
 func list(items []string) string { return "[" + quoteAll(items) + "]" }
-
-// Base makes file relative to dir if it is inside, for configurations that
-// move together with what they name.
-func Base(dir, file string) string {
-	if r, err := filepath.Rel(dir, file); err == nil && !strings.HasPrefix(r, "..") {
-		return r
-	}
-	return file
-}

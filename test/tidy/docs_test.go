@@ -124,7 +124,7 @@ func checkSpecs(t *testing.T, f *file, d *ast.GenDecl) {
 
 var (
 	// testRE finds tests that a document names; "TestLocks…" stands for several.
-	testRE  = regexp.MustCompile(`\bTest[A-Z][A-Za-z0-9]*…?`)
+	testRE   = regexp.MustCompile(`\bTest[A-Z][A-Za-z0-9]*…?`)
 	scriptRE = regexp.MustCompile(`[a-z_]+\.txtar`)
 )
 

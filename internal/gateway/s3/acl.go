@@ -199,7 +199,7 @@ func (r *request) putObjectACL() error {
 	if err != nil {
 		return err
 	}
-	if o.Info.Public() != public { // otherwise the leader may be too old for the request
+	if o.Info.Public() != public {
 		if err := r.mayCommit(); err != nil {
 			return err
 		}

@@ -67,7 +67,7 @@ var impossible = sync.OnceValue(func() map[*regexp.Regexp]string {
 })
 
 // whyNot tells why a line is left out, nothing if it is not.
-func whyNot(family string, s *story, l *line, tree seen) string {
+func whyNot(family string, s *scriptCase, l *line, tree seen) string {
 	if len(impossible()) > 0 && keepsSize(l, tree) {
 		return unsent
 	}

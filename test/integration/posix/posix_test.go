@@ -17,7 +17,7 @@ func TestEveryCallIsLikeTheLocalFileSystems(t *testing.T) {
 	for _, file := range files {
 		family := strings.TrimSuffix(filepath.Base(file), ".txt")
 		t.Run(family, func(t *testing.T) {
-			for _, s := range stories(t, file) {
+			for _, s := range scriptCases(t, file) {
 				t.Run(strings.ReplaceAll(s.name, " ", "_"), func(t *testing.T) { s.tell(t, family, file) })
 			}
 		})
@@ -25,7 +25,7 @@ func TestEveryCallIsLikeTheLocalFileSystems(t *testing.T) {
 }
 
 // tell makes the calls of a case in both trees.
-func (s *story) tell(t *testing.T, family, file string) {
+func (s *scriptCase) tell(t *testing.T, family, file string) {
 	p := newPair(t)
 	p.accessTimes = family == "atime"
 	whole := true

@@ -209,15 +209,15 @@ func (p *pair) step(l *line) (diff string, err error) {
 	return diff, nil
 }
 
-// story is a case of a family.
-type story struct {
+// scriptCase is a case of a family.
+type scriptCase struct {
 	name  string
 	lines []line
 	at    []int // in the file
 }
 
-// stories reads a family: "case NAME", then its lines.
-func stories(t testing.TB, file string) (out []*story) {
+// scriptCases reads a family: "case NAME", then its lines.
+func scriptCases(t testing.TB, file string) (out []*scriptCase) {
 	f, err := os.Open(file)
 	if err != nil {
 		t.Fatal(err)
@@ -231,7 +231,7 @@ func stories(t testing.TB, file string) (out []*story) {
 		switch {
 		case text == "" || text[0] == '#':
 		case ok:
-			out = append(out, &story{name: name})
+			out = append(out, &scriptCase{name: name})
 		case len(out) == 0:
 			t.Fatalf("%s:%d: before the first case", file, n)
 		default:

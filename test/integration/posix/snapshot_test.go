@@ -69,7 +69,7 @@ func list(p string) ([]string, error) {
 	return names, err
 }
 
-// state is a tree as last seen, and when its story began.
+// state is a tree as last seen, and when its test began.
 type state struct {
 	seen    seen
 	targets map[string]string
