@@ -1,6 +1,7 @@
 package master
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -8,10 +9,12 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/upgrade"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -161,5 +164,41 @@ func TestAdviceDuringAnUpgradeNodeByNodeLeadsToAHealthyCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.Healthy()
+	})
+}
+
+func TestAClientOfThePreviousReleaseCannotDropARestriction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		current := c.dial("current")
+		previous := c.dialConfig(masterconn.Config{RPC: c.previousRelease(wire.RoleClient, "previous"), Name: "previous"})
+		for _, test := range []struct {
+			name       string
+			record     any
+			restricted bool
+		}{
+			{"s3key/plain", admin.S3Key{Owner: "ops"}, false},
+			{"s3key/expiring", admin.S3Key{Expires: time.Now().Add(time.Hour)}, true},
+			{"s3key/reused", admin.S3Key{ReusesName: true}, true},
+			{"bucket/policy", admin.Bucket{PolicyKeys: []string{"KEY"}}, true},
+			{"smb/share/plain", admin.Share{}, false},
+			{"smb/share/team", admin.Share{Team: true}, true},
+			{"smb/share/only", admin.Share{SMBOnly: true}, true},
+		} {
+			value, err := json.Marshal(test.record)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var stored wire.DocumentsReply
+			c.do(current, &wire.PutDocuments{Documents: []wire.Document{{Name: test.name, Value: value}}}, &stored)
+			drop := &wire.PutDocuments{Documents: []wire.Document{{Name: test.name, Version: stored.Revision, Value: []byte("{}")}}}
+			err = previous.Do(c.ctx(), root, drop, &stored)
+			if refused := err != nil && strings.Contains(err.Error(), "use release 0.16.0"); refused != test.restricted || !refused && err != nil {
+				t.Errorf("%s: got %v, want a refusal: %t", test.name, err, test.restricted)
+			} else if refused {
+				c.do(current, drop, &stored)
+			}
+		}
 	})
 }

@@ -183,6 +183,9 @@ when an existing file grows into further placement groups.
   ashlar volume set main --rename old`,
 		Args: command.Args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
+			if schema.Volumes.Apply(&schema.Volume{}, o.given).StripeWidth == 0 && o.given.Has("stripe-width") {
+				return cmderr.Usagef("invalid --stripe-width 0: must be 1 to %d", ashlar.StripeWidthMax)
+			}
 			if len(o.given) == 0 && o.rename == "" {
 				return command.NothingToSet(c, "--rename")
 			}

@@ -49,7 +49,7 @@ func New(l leader.Leader) *Watcher { return &Watcher{l: l, term: l.Term()} }
 func (d *Watcher) Feature() leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
-			{Request: &wire.PutDocuments{}, Audit: audit.Documents},
+			{Request: &wire.PutDocuments{}, Audit: audit.Documents, InSession: d.putDocuments},
 			{Request: &wire.ListDocuments{}, Serve: d.listDocuments},
 			leader.Anywhere(&wire.WatchDocuments{}, d.watchDocuments),
 			leader.Anywhere(&wire.WatchDocumentNames{}, d.watchNames),
