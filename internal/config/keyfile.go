@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 )
 
-// OpenKeyRing returns the credentials of a client. If key is from clientFile, the client keeps its renewed
+// OpenRing returns the credentials of a client. If key is from clientFile, the client keeps its renewed
 // certificates there. clientFile and nodeFile may be empty.
 func OpenRing(secret, key []byte, clientFile, nodeFile string) (*trust.KeyRing, error) {
 	if clientFile == "" {

@@ -45,7 +45,7 @@ func trashVolume(o *namespace.Op, id ashlar.VolumeID, v *namespace.Volume, root 
 	if t.Retention == 0 || namespace.IsImageVolume(v) || root.Entries == 0 && t.Entries == 0 {
 		return false
 	}
-	key.Store(o.Tx, key.DeletedVolume(id), &namespace.DeletedVolume{namespace.TrashTime{o.Trash().Clock(), o.Env.Now}, *v})
+	key.Store(o.Tx, key.DeletedVolume(id), &namespace.DeletedVolume{TrashTime: namespace.TrashTime{Clock: o.Trash().Clock(), Time: o.Env.Now}, Volume: *v})
 	o.Put(root) // recalls the leases on it
 	return true
 }
