@@ -41,7 +41,7 @@ func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {
 			case op == nil && slices.Contains(strings.Fields(dataChanges), reflect.TypeOf(m).Elem().Name()):
 			case op == nil || op.Audit == nil:
 				t.Errorf("%T needs a row with an audit rule", m)
-			case strings.HasSuffix(fmt.Sprintf("%T", m), "Tenant"), kind == (&wire.PutNFSEntries{}).Kind(): // only for an NFS client
+			case strings.HasSuffix(fmt.Sprintf("%T", m), "NFSClient"), kind == (&wire.PutNFSEntries{}).Kind(): // only for an NFS client
 			case errors.Is(conn.Do(c.ctx(), root, m, nil), ashlar.Unsupported):
 				t.Errorf("nothing evaluates %T", m)
 			}
