@@ -52,7 +52,7 @@ func (l *leaderCore) checkDisks(ctx context.Context, r *rpc.Request) (wire.Messa
 	return reply, l.Confirm(ctx)
 }
 
-// refusalOf returns why checkPositions or register would refuse a disk, and what to do. The cause is
+// refusalOf returns why exchangePositions or register would refuse a disk, and what to do. The cause is
 // empty for any other disk, including a disk which shows that the masters themselves are behind.
 func (l *leaderCore) refusalOf(tx meta.Tx, v *placement.View, node string, in *wire.OfferedDisk) (cause, next string, err error) {
 	foreign, err := isForeign(tx, in.Position, l.m.store.Applied())

@@ -18,7 +18,7 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 	n4, n5 := newMachine(t, "n4"), newMachine(t, "n5")
 	ops := n1.keyFor("ops", "--admin")
 	ops.sh(`sed -i '1s/^/\xef\xbb\xbf/; s/$/\r/' etc/client.toml`) // as Notepad saves it
-	ops.fails(`printf '\377\376#\0' >wide.toml; ashlar key list --cluster wide.toml`, "save it as UTF-8")
+	ops.sh(`tail -c +4 etc/client.toml | iconv -f UTF-8 -t UTF-16 >etc/wide.toml; chmod 600 etc/wide.toml; ashlar key list --cluster etc/wide.toml`)
 	n1.keyFor("web", "--all-volumes").fails("ashlar node token", "not an administrator key")
 	n1.until("ashlar trust retire-secret")
 
