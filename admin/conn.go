@@ -84,15 +84,15 @@ func Connect(cluster string) (*Conn, error) {
 // ConnectConfig returns a connection to a cluster. It checks the credentials' format, but does not
 // dial yet.
 func ConnectConfig(conf Config) (*Conn, error) {
-	ring, err := config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile)
+	keyRing, err := config.OpenKeyRing(conf.Secret, conf.Key, conf.File, conf.NodeFile)
 	if err != nil {
 		return nil, err
 	}
 	route := adminconn.Dedicated(adminconn.Caller{
-		Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, Ring: ring, Name: conf.Name, Command: conf.Command,
+		Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, KeyRing: keyRing, Name: conf.Name, Command: conf.Command,
 		OnMasters: config.MastersSaver(conf.File, conf.Cluster, nil),
 	})
-	opts := adminconn.Options{Timeout: cmp.Or(conf.Timeout, adminconn.DefaultTimeout), Ring: ring, Node: conf.NodeAddr, Volume: conf.Volume}
+	opts := adminconn.Options{Timeout: cmp.Or(conf.Timeout, adminconn.DefaultTimeout), KeyRing: keyRing, Node: conf.NodeAddr, Volume: conf.Volume}
 	return (*Conn)(adminconn.New(route, opts)), nil
 }
 

@@ -32,7 +32,7 @@ type ExportClient struct {
 
 // ExportClients lists the NFS clients by ID.
 func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
-	lapses, err := c.listLapses(ctx)
+	expiries, err := c.listLeaseExpiries(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
 			x := ExportClient{ID: t.ID, At: t.At, Gateway: strings.TrimPrefix(t.GatewayName, state.ExportSessions), OpenFiles: int(t.Opens), LockedFiles: int(t.Locked)}
 			x.Delegations = int(delegations[i])
 			x.Protocol, x.From, _ = strings.Cut(t.Label, " ")
-			x.LeaseExpired = lapses[t.ClientEpoch]
+			x.LeaseExpired = expiries[t.ClientEpoch]
 			all, from = append(all, x), t.ID+1
 		}
 	}
@@ -85,8 +85,8 @@ func (c *Conn) listClientRecords(ctx context.Context, from ashlar.SessionID) (r 
 	return r, err
 }
 
-// listLapses returns when the leases of unresponsive NFS clients expired.
-func (c *Conn) listLapses(ctx context.Context) (map[wire.ClientEpoch]time.Time, error) {
+// listLeaseExpiries returns when the leases of unresponsive NFS clients expired.
+func (c *Conn) listLeaseExpiries(ctx context.Context) (map[wire.ClientEpoch]time.Time, error) {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
 	all := map[wire.ClientEpoch]time.Time{}

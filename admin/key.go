@@ -73,7 +73,7 @@ type Key struct {
 }
 
 func describeKey(k *wire.Key, st *report.Status) Key {
-	h := &k.Holder
+	h := &k.Principal
 	key := Key{
 		Name: h.String(), ID: h.ID.String(), Admin: h.Administers(), Volumes: []string{}, ReadOnly: h.ReadOnly, Squash: h.Squash,
 		Encrypt: h.Encrypt, From: append([]netip.Prefix{}, h.From...), By: k.By, Provision: h.Provision,
@@ -117,7 +117,7 @@ func (c *Conn) Keys(ctx context.Context) ([]Key, error) {
 	}
 	keys := make([]Key, len(list.Keys))
 	for i := range list.Keys {
-		k, d := &keys[i], details[list.Keys[i].Holder.ID.Ref()]
+		k, d := &keys[i], details[list.Keys[i].Principal.ID.Ref()]
 		*k = describeKey(&list.Keys[i], st)
 		k.Created, k.Owner, k.Expires, k.LastUsed = time.Unix(0, list.Keys[i].Created), d.Owner, timeOrZero(d.Expires), timeOrZero(d.LastUsed)
 	}
@@ -127,7 +127,7 @@ func (c *Conn) Keys(ctx context.Context) ([]Key, error) {
 // listKeys returns the last page of the leader's list, with the keys of all pages.
 func (c *Conn) listKeys(ctx context.Context) (*wire.Keys, error) {
 	var all []wire.Key
-	for q := new(wire.ListKeys); ; q.After = all[len(all)-1].Holder.ID {
+	for q := new(wire.ListKeys); ; q.After = all[len(all)-1].Principal.ID {
 		page := new(wire.Keys)
 		if err := c.wire().Call(ctx, q, page); err != nil {
 			return nil, err
@@ -136,7 +136,7 @@ func (c *Conn) listKeys(ctx context.Context) (*wire.Keys, error) {
 			continue
 		}
 		slices.SortFunc(all, func(a, b wire.Key) int {
-			return cmp.Or(cmp.Compare(b.Holder.Kind, a.Holder.Kind), config.CompareNames(a.Holder.Name, b.Holder.Name), cmp.Compare(a.Created, b.Created))
+			return cmp.Or(cmp.Compare(b.Principal.Kind, a.Principal.Kind), config.CompareNames(a.Principal.Name, b.Principal.Name), cmp.Compare(a.Created, b.Created))
 		})
 		page.Keys = all
 		return page, nil
@@ -147,7 +147,7 @@ func (c *Conn) listKeys(ctx context.Context) (*wire.Keys, error) {
 // the private key, so store it with mode 0600. CreateKey fails with [ashlar.Exist] if a valid key has
 // the name.
 func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key, clientFile []byte, err error) {
-	holder, st, err := c.newKeyHolder(ctx, name, o)
+	holder, st, err := c.newKeyPrincipal(ctx, name, o)
 	if err != nil {
 		return Key{}, nil, err
 	}
@@ -159,7 +159,7 @@ func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key,
 	if err != nil {
 		return Key{}, nil, err
 	}
-	key := describeKey(&wire.Key{Holder: cred.Principal}, st)
+	key := describeKey(&wire.Key{Principal: cred.Principal}, st)
 	key.Owner, key.Expires = o.Owner, o.Expires
 	if err := c.setFirstDetails(ctx, key.ID, &o); err != nil { // the private key is discarded, so this only frees the name
 		return Key{}, nil, errors.Join(err, c.wire().Call(ctx, &wire.Revoke{ID: cred.Principal.ID}, nil))
@@ -200,7 +200,7 @@ func (c *Conn) ImportKey(ctx context.Context, name, id string, o KeyOptions) err
 	case revoked.Version != 0:
 		return ashlar.E("import key", ashlar.Auth, name, errors.New("this key was revoked"))
 	}
-	holder, _, err := c.newKeyHolder(ctx, name, o)
+	holder, _, err := c.newKeyPrincipal(ctx, name, o)
 	if err != nil {
 		return err
 	}
@@ -208,11 +208,11 @@ func (c *Conn) ImportKey(ctx context.Context, name, id string, o KeyOptions) err
 		return err
 	}
 	holder.ID = number
-	return c.wire().Call(ctx, &wire.ImportKey{Holder: holder}, nil)
+	return c.wire().Call(ctx, &wire.ImportKey{Principal: holder}, nil)
 }
 
-// newKeyHolder validates a new key, and resolves its rights.
-func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h wire.Principal, _ *report.Status, _ error) {
+// newKeyPrincipal validates a new key, and resolves its rights.
+func (c *Conn) newKeyPrincipal(ctx context.Context, name string, o KeyOptions) (h wire.Principal, _ *report.Status, _ error) {
 	if err := cmp.Or(o.Check(name), checkNotExpired(name, o.Expires)); err != nil {
 		return h, nil, err
 	}
@@ -315,7 +315,7 @@ func (c *Conn) certify(ctx context.Context, h wire.Principal) (*trust.Credential
 		return nil, err
 	}
 	var r wire.Certified
-	err = c.wire().Call(ctx, &wire.Certify{Holder: h, PublicKey: key.Public}, &r)
+	err = c.wire().Call(ctx, &wire.Certify{Principal: h, PublicKey: key.Public}, &r)
 	if errors.Is(err, ashlar.Exist) {
 		err = cmderr.Hintf(err, "choose another name, or revoke the existing key first with `ashlar key revoke %v`", h)
 	}
@@ -351,7 +351,7 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 		return nil, err
 	}
 	named := slices.DeleteFunc(slices.Clone(t.keys.Keys), func(k wire.Key) bool {
-		return k.Holder.String() != key && k.Holder.ID.String() != strings.ToLower(key)
+		return k.Principal.String() != key && k.Principal.ID.String() != strings.ToLower(key)
 	})
 	s3Keys, _, err := ReadS3Keys(ctx, c)
 	if err != nil {
@@ -367,9 +367,9 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 	if len(named) == 0 {
 		return nil, cmderr.Hintf(ashlar.E("key", ashlar.NotExist, key, nil), "`ashlar key list` lists all keys")
 	}
-	h := named[len(named)-1].Holder
+	h := named[len(named)-1].Principal
 	switch {
-	case slices.ContainsFunc(named, func(k wire.Key) bool { return k.Holder.ID == t.keys.Caller.ID }):
+	case slices.ContainsFunc(named, func(k wire.Key) bool { return k.Principal.ID == t.keys.Caller.ID }):
 		return nil, cmderr.Hintf(cmderr.Usagef("cannot revoke %v because this command is authenticated with it", h), "use another administrator key, or run the command as root on another node")
 	case h.Kind == wire.PrincipalNode && !t.quorumWithout(h.Name):
 		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New(noQuorum)),
@@ -380,14 +380,14 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 	}
 	r := &Revocation{Name: h.String(), KnowsSecret: h.Administers() && !t.SecretRetired}
 	for _, k := range named {
-		if err := c.wire().Call(ctx, &wire.Revoke{ID: k.Holder.ID}, nil); err != nil {
+		if err := c.wire().Call(ctx, &wire.Revoke{ID: k.Principal.ID}, nil); err != nil {
 			return nil, err
 		}
-		r.IDs = append(r.IDs, k.Holder.ID.String())
+		r.IDs = append(r.IDs, k.Principal.ID.String())
 	}
 	for _, k := range t.keys.Keys {
-		if k.By == r.Name && k.Holder.String() != r.Name && k.Revoked == 0 {
-			r.Created = append(r.Created, k.Holder.String())
+		if k.By == r.Name && k.Principal.String() != r.Name && k.Revoked == 0 {
+			r.Created = append(r.Created, k.Principal.String())
 		}
 	}
 	for i := range s3Keys {

@@ -182,7 +182,7 @@ func (c *Conn) S3KeyCreator(ctx context.Context) (*S3KeyCreator, error) {
 	s := &S3KeyCreator{conn: c, caller: certified.Caller.String(), names: map[string]bool{}, accessKeys: map[string]string{}}
 	for _, o := range certified.Keys {
 		if o.Revoked == 0 {
-			s.names[o.Holder.String()] = true
+			s.names[o.Principal.String()] = true
 		}
 	}
 	for _, o := range others {

@@ -183,7 +183,7 @@ func (c *Conn) revokeNode(ctx context.Context, name string) (revoked bool, _ err
 	}
 	own := false
 	for _, k := range list.Keys {
-		switch h := k.Holder; {
+		switch h := k.Principal; {
 		case h.Kind != wire.PrincipalNode || h.Name != name || k.Revoked != 0:
 		case h.ID == list.Caller.ID:
 			own = true

@@ -85,8 +85,8 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 	}
 	certified := map[string]bool{}
 	for _, k := range t.keys.Keys {
-		if k.Holder.Kind == wire.PrincipalNode && k.Revoked == 0 {
-			certified[k.Holder.Name] = true
+		if k.Principal.Kind == wire.PrincipalNode && k.Revoked == 0 {
+			certified[k.Principal.Name] = true
 		}
 	}
 	t.Uncertified = slices.DeleteFunc(append([]string{}, t.Nodes...), func(name string) bool { return certified[name] })

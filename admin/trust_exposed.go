@@ -50,7 +50,7 @@ func (c *Conn) ExposedCredentials(ctx context.Context) ([]ExposedCredentials, er
 	names := map[wire.PrincipalKind][]string{}
 	for _, k := range keys.Keys {
 		if k.Revoked == 0 {
-			names[k.Holder.Kind] = append(names[k.Holder.Kind], k.Holder.Name)
+			names[k.Principal.Kind] = append(names[k.Principal.Kind], k.Principal.Name)
 		}
 	}
 	add("nodes", sortedSet(names[wire.PrincipalNode]), "if you do not know one, run `ashlar key revoke node:NAME --force`")

@@ -64,7 +64,7 @@ func pendingOf(s *wire.RotationState) []Pending {
 	list := []Pending{}
 	for _, p := range s.Pending {
 		entry := pendingTexts[p.Cause]
-		entry.Key, entry.Process = p.Holder, p.Process
+		entry.Key, entry.Process = p.Principal, p.Process
 		list = append(list, entry)
 	}
 	if s.Omitted > 0 {
@@ -207,7 +207,7 @@ func (c *Conn) mayCatchUp(ctx context.Context, pending []wire.Pending, force boo
 			return true
 		}
 		if p.Cause == wire.PendingNode {
-			nodes = append(nodes, p.Holder)
+			nodes = append(nodes, p.Principal)
 		}
 	}
 	if len(nodes) == 0 || !force {

@@ -27,7 +27,7 @@ func (l *stuckRotation) Do(context.Context, wire.Message, wire.Message) error {
 func (l *stuckRotation) Call(_ context.Context, req, reply wire.Message) error {
 	switch req.(type) {
 	case *wire.GetRotation:
-		*reply.(*wire.RotationState) = wire.RotationState{Phase: l.phase, Settled: true, Pending: []wire.Pending{{Cause: wire.PendingNode, Holder: "node:n3"}}}
+		*reply.(*wire.RotationState) = wire.RotationState{Phase: l.phase, Settled: true, Pending: []wire.Pending{{Cause: wire.PendingNode, Principal: "node:n3"}}}
 	case *wire.ForceRotation:
 		if l.phase++; l.phase > wire.RotationClients || l.returns {
 			l.phase = wire.RotationNone

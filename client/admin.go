@@ -16,7 +16,7 @@ import (
 func (c *Client) Admin() *admin.Conn { return (*admin.Conn)(c.adminConn()) }
 
 func (c *Client) adminConn() *adminconn.Conn {
-	return adminconn.New(sessionRoute{c}, adminconn.Options{Ring: c.conf.internal.Ring})
+	return adminconn.New(sessionRoute{c}, adminconn.Options{KeyRing: c.conf.internal.KeyRing})
 }
 
 // sessionRoute is the adminconn.Route through a client's session.

@@ -121,15 +121,15 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	if conf.Logger == nil {
 		conf.Logger = slog.New(slog.DiscardHandler)
 	}
-	if conf.internal.Ring == nil {
+	if conf.internal.KeyRing == nil {
 		var err error
-		if conf.internal.Ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
+		if conf.internal.KeyRing, err = config.OpenKeyRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
 			return nil, err
 		}
 	}
 	c := &Client{conf: conf}
 	c.rpc = rpc.NewClient(rpc.Identity{
-		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.internal.Ring, Incarnation: adminconn.NewIncarnation(),
+		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, KeyRing: conf.internal.KeyRing, Incarnation: adminconn.NewIncarnation(),
 		Command: wire.Clip(conf.Command, wire.EventTextMax),
 	}, rpc.ClientOptions{Local: conf.internal.Local, Clock: conf.internal.Clock, Logger: conf.Logger, Dial: conf.Dial})
 	conn, err := masterconn.Dial(ctx, masterconn.Config{
@@ -254,10 +254,10 @@ func (c *Client) stopSharedBuffering(ctx context.Context, volume ashlar.VolumeID
 
 // rights returns those of the client's key; without one nothing confines it.
 func (c *Client) rights() wire.Rights {
-	if c.conf.internal.Ring == nil || c.conf.internal.Ring.Credential() == nil {
+	if c.conf.internal.KeyRing == nil || c.conf.internal.KeyRing.Credential() == nil {
 		return wire.Rights{}
 	}
-	return c.conf.internal.Ring.Credential().Principal.Rights
+	return c.conf.internal.KeyRing.Credential().Principal.Rights
 }
 
 // VolumeID returns the ID of the volume that currently has the given name. Use it to detect that a

@@ -10,9 +10,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 )
 
-// OpenRing returns the credentials of a client. If key is from clientFile, the client keeps its renewed
+// OpenKeyRing returns the credentials of a client. If key is from clientFile, the client keeps its renewed
 // certificates there. clientFile and nodeFile may be empty.
-func OpenRing(secret, key []byte, clientFile, nodeFile string) (*trust.KeyRing, error) {
+func OpenKeyRing(secret, key []byte, clientFile, nodeFile string) (*trust.KeyRing, error) {
 	if clientFile == "" {
 		return trust.OpenKeyRing(secret, key, nil, nodeFile)
 	}

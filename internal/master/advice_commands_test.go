@@ -65,7 +65,7 @@ func (c *cluster) adminConn() *admin.Conn {
 		Route:   adminconn.Shared(adminconn.Caller{}, cl, masterconn.NewLeader(cl, c.addrs(), clock.Real, testLogger("admin"))),
 		session: sync.OnceValue(func() *masterconn.Conn { return c.dial("admin") }),
 	}
-	return (*admin.Conn)(adminconn.New(route, adminconn.Options{Timeout: time.Minute, Ring: trust.NewKeyRing(testSecret, nil)}))
+	return (*admin.Conn)(adminconn.New(route, adminconn.Options{Timeout: time.Minute, KeyRing: trust.NewKeyRing(testSecret, nil)}))
 }
 
 // adminRoute is like adminconn.Dedicated, but uses the cluster's network.

@@ -74,6 +74,6 @@ func TestAMasterWithoutAChunkserverReportsItsFullDataDirectory(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { disk.FS, cfg.FS = cfg.FS, disk })
 		c.startAll()
 		disk.full.Store(true)
-		c.administrator().Problem(wire.ProblemNodeRoom, "node m1 has only 100 MiB .*\nfree some space")
+		c.administrator().Problem(wire.ProblemNodeSpace, "node m1 has only 100 MiB .*\nfree some space")
 	})
 }

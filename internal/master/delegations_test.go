@@ -48,7 +48,7 @@ func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
 		other := c.dial("mount")
 		ctx, removed := c.ctx(), make(chan error, 1)
 		go func() { removed <- other.Do(ctx, root, &wire.Remove{Parent: dir, Name: "f"}, nil) }()
-		want := wire.Delegation{NFSClient: h.turn.ID, Key: delegationKey}
+		want := wire.Delegation{NFSClient: h.epoch.ID, Key: delegationKey}
 		eventually(t, "it is recalled", func() bool { return slices.Contains(h.recalls().List, want) })
 
 		for range 1100 { // more than a session may be ahead of its oldest operation

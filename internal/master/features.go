@@ -59,7 +59,7 @@ func newFeatures(l *leaderCore) *features {
 		archive:  archive,
 		buckets:  bucket.New(l),
 		events:   eventlog.New(l),
-		keyUses:  keydetails.New(l, cfg.Ring, cfg.Server.Peers),
+		keyUses:  keydetails.New(l, cfg.KeyRing, cfg.Server.Peers),
 		nfs:      nfs.New(l),
 		reclaim:  reclaim.New(archive.ForCleanup()),
 		records:  records.New(l),
@@ -67,7 +67,7 @@ func newFeatures(l *leaderCore) *features {
 		slow:     slow.New(l),
 		tiers:    tier.New(l),
 	}
-	f.keys = keys.New(l, cfg.Ring, cfg.Server.Peers, f.releases.NodeNames)
+	f.keys = keys.New(l, cfg.KeyRing, cfg.Server.Peers, f.releases.NodeNames)
 	f.space = space.New(l, func(pool uint32) uint64 { return f.trash.Bytes(pool) })
 	f.trash = trash.New(l, cfg.Trash, f.space.Capacity)
 	damaged, anyUnreadable := damage.New(l)

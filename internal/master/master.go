@@ -77,7 +77,7 @@ type Config struct {
 	Rack    string
 	Cluster ashlar.ClusterID
 	Secret  []byte
-	Ring    *trust.KeyRing // the node's; nil for one of Secret alone
+	KeyRing *trust.KeyRing // the node's; nil for one of Secret alone
 	Dir     string
 	FS      vfs.FS // vfs.OS if nil
 	// Masters are the masters of a new cluster, this one among them, and where
@@ -157,8 +157,8 @@ func (c *Config) setDefaults() error {
 		c.recovery = newRecovery()
 	}
 	c.addPeers(c.Learned)
-	if c.Ring == nil {
-		c.Ring = trust.NewKeyRing(c.Secret, nil)
+	if c.KeyRing == nil {
+		c.KeyRing = trust.NewKeyRing(c.Secret, nil)
 	}
 	if c.Lease == 0 {
 		c.Lease = LeaseDefault
@@ -464,7 +464,7 @@ func (m *Master) close() error {
 
 // Member returns which member of the group this master is and how often it was
 // started, zeros while it has not joined.
-func (m *Master) Member() (id ashlar.MemberID, life uint64) {
+func (m *Master) Member() (id ashlar.MemberID, incarnation uint64) {
 	n := m.node.Load()
 	if n == nil {
 		return 0, 0

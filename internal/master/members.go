@@ -33,10 +33,10 @@ const (
 
 // memberID gives a master its id: the same for all who work it out from the
 // same words, never that of another name or an earlier life.
-func memberID(cluster ashlar.ClusterID, name string, life int64) uint64 {
+func memberID(cluster ashlar.ClusterID, name string, incarnation int64) uint64 {
 	h := sha256.New()
 	h.Write(cluster[:])
-	h.Write(binary.LittleEndian.AppendUint64(nil, uint64(life)))
+	h.Write(binary.LittleEndian.AppendUint64(nil, uint64(incarnation)))
 	h.Write([]byte(name))
 	return binary.LittleEndian.Uint64(h.Sum(nil))>>1 | 1
 }

@@ -16,10 +16,10 @@ import (
 
 // hosted is an NFS client as its host has it.
 type hosted struct {
-	c    *cluster
-	conn *masterconn.Conn
-	turn wire.ClientEpoch
-	ctx  context.Context
+	c     *cluster
+	conn  *masterconn.Conn
+	epoch wire.ClientEpoch
+	ctx   context.Context
 }
 
 func (c *cluster) take(conn *masterconn.Conn, name string, keep bool) *hosted {
@@ -78,7 +78,7 @@ func TestATenantPassesOnOnceItsHostIsFenced(t *testing.T) {
 			first = c.take(gone, "one", false)
 			first.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
 		})
-		free := c.free(conn, first.turn.ID)
+		free := c.free(conn, first.epoch.ID)
 		eventually(t, "the chunkserver is told of the fence", func() (ok bool) {
 			server.snapshot(func() {
 				ok = slices.ContainsFunc(server.watched.Fences, func(f wire.Fence) bool { return f.Session == lost })
@@ -108,9 +108,9 @@ func TestAHostIsAskedForItsTenant(t *testing.T) {
 		dir := c.makeVolume(a)
 		first := c.take(a, "one", false)
 		c.busy(b, "one")
-		free := c.free(b, first.turn.ID)
+		free := c.free(b, first.epoch.ID)
 		var wanted wire.Wanted
-		if c.do(a, &wire.WatchNFSClients{}, &wanted); !slices.Equal(wanted.Clients, []wire.ClientEpoch{first.turn}) {
+		if c.do(a, &wire.WatchNFSClients{}, &wanted); !slices.Equal(wanted.Clients, []wire.ClientEpoch{first.epoch}) {
 			t.Fatalf("wanted are %v", wanted.Clients)
 		}
 		if err := a.Do(first.ctx, root, putEntries(opening(1, dir, 0), opening(2, dir, wire.ShareWrite)), nil); !errors.Is(err, ashlar.Busy) {

@@ -106,7 +106,7 @@ func TestAnExpiredClientIsRemovedAfterADay(t *testing.T) {
 		old, recent := c.take(conn, "old", false), c.take(conn, "recent", false)
 		c.change(func(tx meta.Tx, env *meta.Env) error {
 			t, now := meta.NFSClients(tx), env.Timestamp()
-			return errors.Join(t.ExpireLease(old.turn, now-int64(24*time.Hour)-1), t.ExpireLease(recent.turn, now))
+			return errors.Join(t.ExpireLease(old.epoch, now-int64(24*time.Hour)-1), t.ExpireLease(recent.epoch, now))
 		})
 		advance(nfs.SweepEvery + time.Second)
 		if old.comesBack() || !recent.comesBack() {

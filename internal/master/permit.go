@@ -77,7 +77,7 @@ func permitted(tx meta.Tx, o *wire.Operation) error {
 // show returns an answer as it is for the holder who has asked.
 func (l *leaderCore) show(r *rpc.Request, reply wire.Message, err error) (wire.Message, error) {
 	if h := &r.Peer.Principal; err == nil && !h.Administers() {
-		err = l.Read(func(tx meta.Tx) error { return rights.Show(tx, l.m.cfg.Ring, h, r.Msg, reply) })
+		err = l.Read(func(tx meta.Tx) error { return rights.Show(tx, l.m.cfg.KeyRing, h, r.Msg, reply) })
 	}
 	return reply, l.m.wrap(err)
 }
@@ -124,13 +124,13 @@ func (l *leaderCore) owned(key wire.KeyID, id ashlar.SessionID) error {
 
 // revoked tells whether a session's key was revoked.
 func (l *leaderCore) revoked(s *clientSession) bool {
-	_, found := slices.BinarySearch(l.m.cfg.Ring.Trust().Revoked, s.key)
+	_, found := slices.BinarySearch(l.m.cfg.KeyRing.Trust().Revoked, s.key)
 	return found && s.key != 0
 }
 
 // whyRevoked returns the cause of the end of a session whose key is revoked.
 func (l *leaderCore) whyRevoked(s *clientSession) string {
-	if slices.Contains(l.m.cfg.Ring.Trust().Expired, s.key) {
+	if slices.Contains(l.m.cfg.KeyRing.Trust().Expired, s.key) {
 		return "its key has expired"
 	}
 	return "its key was revoked"

@@ -272,12 +272,12 @@ func (r *reconciliation) keepTrust(now int64) error {
 			"If the cluster secret has changed, also replace the S3 keys and the stored passwords and secrets")
 		return nil
 	}
-	remembered := []wire.Trust{*r.c.Ring.Trust()}
+	remembered := []wire.Trust{*r.c.KeyRing.Trust()}
 	for _, n := range r.nodes {
 		remembered = append(remembered, n.Trust)
 	}
 	newest := authority.Newest(remembered)
-	note, err := (&keys.Restore{Cluster: r.c.Cluster, Now: now, Secret: r.c.Ring.Secret(), Newest: newest}).RepeatRotations(r.tx)
+	note, err := (&keys.Restore{Cluster: r.c.Cluster, Now: now, Secret: r.c.KeyRing.Secret(), Newest: newest}).RepeatRotations(r.tx)
 	if errors.Is(err, keys.ErrWrongSecret) {
 		return ashlar.E("reconcile metadata", ashlar.Invalid, r.why, fmt.Errorf("%w; install the nodes with the secret file from after the last "+
 			"`ashlar trust rotate`, or else the original one, or add --reset-keys to give up all keys and stored passwords", err))
@@ -295,7 +295,7 @@ func (r *reconciliation) keepTrust(now int64) error {
 	}
 	settings := authority.Newest([]wire.Trust{s.Trust, *newest})
 	settings.SecretRetired = settings.SecretRetired || note != "" // a rotation has retired it
-	reopened, err := authority.Reconcile(r.tx, now, remembered, settings, r.c.Ring.Credential() == nil)
+	reopened, err := authority.Reconcile(r.tx, now, remembered, settings, r.c.KeyRing.Credential() == nil)
 	if reopened {
 		r.addNote("the cluster secret gives access again, until all nodes have started and have certificates")
 	}

@@ -110,7 +110,7 @@ func (l *leaderCore) unheard(id ashlar.NodeID) bool {
 	if err != nil {
 		return true
 	}
-	beside := map[ashlar.NodeID]bool{}
+	peers := map[ashlar.NodeID]bool{}
 	for _, g := range v.GroupsOn(id) {
 		in := false
 		for _, m := range g.Members {
@@ -118,13 +118,13 @@ func (l *leaderCore) unheard(id ashlar.NodeID) bool {
 		}
 		for _, m := range g.Members {
 			if in && m.Node != id && m.State == ashlar.InSync && v.Serves(m.Disk) {
-				beside[m.Node] = true
+				peers[m.Node] = true
 			}
 		}
 	}
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
-	for peer := range beside {
+	for peer := range peers {
 		_, too := l.restarts[peer]
 		if s := l.servers[peer]; s != nil && !too && !s.heard() {
 			return true

@@ -290,7 +290,7 @@ func isReadError(err error) bool {
 
 // Member returns which member of the group this node is and how often that was
 // started, zeros while it is none.
-func (r *Role) Member() (id ashlar.MemberID, life uint64) {
+func (r *Role) Member() (id ashlar.MemberID, incarnation uint64) {
 	if m := r.now.Load().master; m != nil {
 		return m.Member()
 	}

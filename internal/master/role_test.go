@@ -61,13 +61,13 @@ func TestAMasterWhoseLogCanNotSyncBeginsAnew(t *testing.T) {
 		c, r := keptMaster(t, &broken)
 		conn := c.dial("client")
 		dir := c.makeVolume(conn)
-		before, life := r.Member()
+		before, incarnation := r.Member()
 		broken.Store(2) // the start after it fails, too
 		var e wire.Entry
 		c.do(conn, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}, &e)
 		c.do(conn, &wire.Lookup{Parent: dir, Name: "d"}, &e)
-		if after, now := r.Member(); after != before || now <= life {
-			t.Errorf("member %d, started %d times, is %d, started %d times", before, life, after, now)
+		if after, now := r.Member(); after != before || now <= incarnation {
+			t.Errorf("member %d, started %d times, is %d, started %d times", before, incarnation, after, now)
 		}
 	})
 }

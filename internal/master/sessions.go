@@ -207,8 +207,8 @@ func (l *leaderCore) mayRenew() error {
 func (l *leaderCore) freshTicket(s *clientSession) []byte {
 	secret := l.m.cfg.Secret
 	if s.key != 0 {
-		s.ticketKey = l.m.cfg.Ring.Trust().GrantKey
-		secrets, err := l.m.cfg.Ring.TicketSecrets(s.key)
+		s.ticketKey = l.m.cfg.KeyRing.Trust().GrantKey
+		secrets, err := l.m.cfg.KeyRing.TicketSecrets(s.key)
 		if err != nil {
 			return nil // with the next renewal, then
 		}
@@ -228,7 +228,7 @@ func (l *leaderCore) renew(s *clientSession) *wire.SessionRenewReply {
 	}
 	s.renewed = l.m.clk.Now()
 	reply := &wire.SessionRenewReply{LeaseMs: ms(l.m.cfg.Lease), Term: l.term, NeedHello: !s.hello}
-	rotated := s.key != 0 && !bytes.Equal(s.ticketKey, l.m.cfg.Ring.Trust().GrantKey)
+	rotated := s.key != 0 && !bytes.Equal(s.ticketKey, l.m.cfg.KeyRing.Trust().GrantKey)
 	// The time of day may have jumped.
 	if s.ticket == 0 || rotated || s.renewed.Sub(s.ticket) >= TicketTime/2 || s.expires-l.OperationTime() < int64(TicketTime/2) {
 		reply.Ticket = l.freshTicket(s)

@@ -21,7 +21,7 @@ const lookTimeout = 8 * time.Second
 // initAlerts creates the alert service, and lets other nodes relay notifications through this one.
 func (n *Node) initAlerts() {
 	n.alerts = alert.New(alert.Node{
-		Relay: alert.Relay{Name: n.conf.Name, Addr: n.conf.Advertise}, ClusterID: n.conf.Cluster.String(), Secret: n.ring.Secret,
+		Relay: alert.Relay{Name: n.conf.Name, Addr: n.conf.Advertise}, ClusterID: n.conf.Cluster.String(), Secret: n.keyRing.Secret,
 		Cluster:    alertCluster{plumbing.Wire(n.newConn("alerts ")), n},
 		ConfigFile: n.conf.File, File: filepath.Join(n.conf.Data, "alerts"),
 		Wall: n.clusterNow, Logger: n.log,

@@ -21,7 +21,7 @@ func (n *Node) startChunkserver(ctx context.Context) (err error) {
 	c := n.conf
 	conf := chunkserver.Config{
 		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, DataDir: filepath.Join(c.Data, chunkserver.DataDirName),
-		Cluster: c.Cluster, Secret: n.firstSecret(), Ring: n.ring, FS: n.fs, Server: n.server, RPC: n.client,
+		Cluster: c.Cluster, Secret: n.firstSecret(), Ring: n.keyRing, FS: n.fs, Server: n.server, RPC: n.client,
 		Leader: n.leader, Process: n.process, Meter: &n.meter, Rotational: vfs.Rotational, Locate: locate,
 		Clock: n.clock, Logger: n.log, CheckNewDisk: n.checkNewDisk, CheckDir: n.encryption.Check,
 		Descriptors: chunkstore.NewDescriptorPool(n.files.disks * n.files.chunks),

@@ -67,7 +67,7 @@ func (n *Node) certificate(certificateFile, keyFile string) func() (*tls.Certifi
 		return console.CertificateFiles(certificateFile, keyFile, n.log)
 	}
 	return func() (*tls.Certificate, error) {
-		if c := n.ring.Certificate(); c != nil {
+		if c := n.keyRing.Certificate(); c != nil {
 			return c, nil
 		}
 		return nil, errors.New("the node has no certificate yet")
@@ -76,7 +76,7 @@ func (n *Node) certificate(certificateFile, keyFile string) func() (*tls.Certifi
 
 // revoked reports whether a key is revoked.
 func (n *Node) revoked(key wire.KeyID) bool {
-	return access.Revoked(n.ring.Trust(), key)
+	return access.Revoked(n.keyRing.Trust(), key)
 }
 
 // linkNameMax is the length to which the user name of a login link is truncated.

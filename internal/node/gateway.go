@@ -94,7 +94,7 @@ func (r *gateway) run(ctx context.Context, n *Node) error {
 	r.mu.Lock()
 	r.iscsi = g
 	r.mu.Unlock()
-	samba := smb.Start(n.conf, n.ring.Secret, c, n.log)
+	samba := smb.Start(n.conf, n.keyRing.Secret, c, n.log)
 	objects := n.newS3(c)
 	addresses, ready := startAddresses(n, c, g, samba, objects, dir)
 	nfsConf := nfsConfig(n, c)
@@ -160,12 +160,12 @@ func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Se
 // nfsConfig returns the NFS configuration of a gateway whose session is c.
 func nfsConfig(n *Node, c *client.Client) nfs.Config {
 	return nfs.Config{
-		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: n.ring.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
+		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: n.keyRing.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
 		Name: n.conf.Name, NoDelegations: n.conf.Gateway.NoNFSDelegations, Lease: plumbing.Sessions(c),
 		TLS: nfs.TLS{
-			Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey,
+			KeyRing: n.keyRing, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey,
 			IdentifyPredecessorKey: func(certificate []byte) (wire.Principal, error) {
-				return enrol.IdentifyPredecessorKey(certificate, n.ring.Secret(), n.leader, n.conn)
+				return enrol.IdentifyPredecessorKey(certificate, n.keyRing.Secret(), n.leader, n.conn)
 			},
 		},
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {

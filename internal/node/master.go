@@ -21,7 +21,7 @@ const electionTicks = 16
 func (n *Node) startMaster() (err error) {
 	c := n.conf
 	conf := master.Config{
-		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, Cluster: c.Cluster, Secret: n.firstSecret(), Ring: n.ring,
+		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, Cluster: c.Cluster, Secret: n.firstSecret(), KeyRing: n.keyRing,
 		Dir: n.masterDir(), Tables: n.files.tables, FS: n.fs, Server: n.server, RPC: n.client, Clock: n.clock, Logger: n.log,
 		Lease: c.Timing.Lease, Dead: c.Timing.Dead, Renew: c.Timing.Renew, Meter: &n.meter,
 		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoProofOfDeath: c.Timing.NoProofOfDeath, Chunkserver: c.Chunkserver,

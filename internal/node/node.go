@@ -84,7 +84,7 @@ type Node struct {
 	files    descriptors
 	disks    []config.Disk // at the start, with those that commands have added and removed
 	meter    meter.Node
-	ring     *trust.KeyRing
+	keyRing  *trust.KeyRing
 	renewer  *enrol.Renewer
 	server   *rpc.Server
 	client   *rpc.Client
@@ -188,7 +188,7 @@ func (n *Node) initRPC() {
 	n.log.Info("node is starting", "process", n.process)
 	id := rpc.Identity{
 		Cluster: n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
-		Incarnation: n.process, Secret: n.conf.Secret, Ring: n.ring,
+		Incarnation: n.process, Secret: n.conf.Secret, KeyRing: n.keyRing,
 	}
 	n.local = rpc.NewLocal()
 	n.server = rpc.NewServer(id, rpc.ServerOptions{
@@ -202,10 +202,10 @@ func (n *Node) initRPC() {
 	n.conn = n.newConn("")
 	n.renewer = enrol.NewRenewer(enrol.RenewerConfig{
 		File: config.TrustFile(n.conf.Data), SecretFile: n.conf.SecretFile, KeepSecret: n.conf.KeepSecret,
-		Ring: n.ring, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
+		KeyRing: n.keyRing, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
 	})
 	enrol.Invite(n.server, n.conf, n.renewer, n.conn, n.reportEvent)
-	enrol.ServePredecessors(n.server, n.conf, n.ring, n.leader, n.conn)
+	enrol.ServePredecessors(n.server, n.conf, n.keyRing, n.leader, n.conn)
 	n.server.Handle((&wire.GetEncryption{}).Kind(), n.getEncryption)
 	n.server.Handle((&wire.GetJoinRules{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return n.encryption.JoinRules(), nil })
 	n.initAlerts()
@@ -220,7 +220,7 @@ func (n *Node) initRPC() {
 func (n *Node) ClientConfig(prefix string) client.Config {
 	conf := client.Config{Cluster: n.conf.Cluster, Secret: n.conf.Secret, Name: prefix + n.conf.Name, Logger: n.log, Process: n.process}
 	conf.Masters = n.leader.Masters()
-	return plumbing.InNode(conf, n.local, n.ring)
+	return plumbing.InNode(conf, n.local, n.keyRing)
 }
 
 // newConn returns an administrative connection that reads over the node's RPC client. Each change

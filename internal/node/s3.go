@@ -23,7 +23,7 @@ func (n *Node) newS3(c *client.Client) *s3service.Service {
 	conf := s3service.Config{
 		Name: n.conf.Name, Certificate: n.certificate(settings.Certificate, settings.Key), Domains: settings.Domains,
 		OwnCertificate: settings.Certificate != "",
-		Connections:    n.files.s3, Cluster: n.conf.Cluster, Secret: n.ring.Secret, Documents: c, Logger: n.log, Meter: &n.meter,
+		Connections:    n.files.s3, Cluster: n.conf.Cluster, Secret: n.keyRing.Secret, Documents: c, Logger: n.log, Meter: &n.meter,
 		Dial: func(ctx context.Context) (*bucket.Store, error) {
 			return plumbing.DialBuckets(ctx, n.ClientConfig(state.S3Sessions), func(name string, m *wire.DirectFiles) (object.ChunkFile, error) {
 				return chunkstore.OpenBeside(name, m)

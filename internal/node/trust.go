@@ -23,7 +23,7 @@ import (
 
 // loadCredentials reads the node's certificate and its list of revoked keys.
 func (n *Node) loadCredentials() (err error) {
-	n.ring, err = enrol.Open(config.TrustFile(n.conf.Data), n.conf.Cluster, n.conf.Name, n.conf.Secret)
+	n.keyRing, err = enrol.Open(config.TrustFile(n.conf.Data), n.conf.Cluster, n.conf.Name, n.conf.Secret)
 	if errors.Is(err, ashlar.Corrupt) {
 		return cmderr.Hintf(err, "run `ashlar node token` on another node, then `ashlar node join TOKEN` on this node; if this is the cluster's only master, remove the file instead")
 	}
@@ -35,7 +35,7 @@ func (n *Node) loadCredentials() (err error) {
 
 // firstSecret returns the secret with which the cluster was created. It signs the tickets of nodes and the NFS
 // file handles, which must stay valid across a rotation. Neither gives access without another credential.
-func (n *Node) firstSecret() []byte { return vault.Parse(n.ring.Secret()).First() }
+func (n *Node) firstSecret() []byte { return vault.Parse(n.keyRing.Secret()).First() }
 
 // renewCertificate keeps the certificate and the revoked keys up to date until ctx ends.
 func (n *Node) renewCertificate(ctx context.Context) {

@@ -26,7 +26,7 @@ import (
 // a socket, and authenticates with the node's ring. Either may be nil.
 func InNode(conf client.Config, local *rpc.Local, ring *trust.KeyRing) client.Config {
 	s := clienthook.SettingsOf(&conf)
-	s.Local, s.Ring = local, ring
+	s.Local, s.KeyRing = local, ring
 	return conf
 }
 
@@ -66,8 +66,8 @@ func PageConn(conf client.Config, c *rpc.Client, leader *masterconn.Leader, stat
 }
 
 func newConn(conf client.Config, route adminconn.Route, opts adminconn.Options) *admin.Conn {
-	if opts.Ring = caller(conf).Ring; opts.Ring == nil {
-		opts.Ring = trust.NewKeyRing(conf.Secret, nil)
+	if opts.KeyRing = caller(conf).KeyRing; opts.KeyRing == nil {
+		opts.KeyRing = trust.NewKeyRing(conf.Secret, nil)
 	}
 	return (*admin.Conn)(adminconn.New(route, opts))
 }
@@ -76,7 +76,7 @@ func caller(conf client.Config) adminconn.Caller {
 	s := clienthook.SettingsOf(&conf)
 	return adminconn.Caller{
 		Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, Name: conf.Name, Command: conf.Command,
-		Process: conf.Process, Logger: conf.Logger, Local: s.Local, Ring: s.Ring,
+		Process: conf.Process, Logger: conf.Logger, Local: s.Local, KeyRing: s.KeyRing,
 	}
 }
 
@@ -84,9 +84,9 @@ func caller(conf client.Config) adminconn.Caller {
 // administrator. openFile enables direct reads of chunks on this machine, and may be nil.
 func DialBuckets(ctx context.Context, conf client.Config, openFile func(string, *wire.DirectFiles) (object.ChunkFile, error)) (*bucket.Store, error) {
 	c, clk := caller(conf), clienthook.SettingsOf(&conf).Clock
-	if c.Ring == nil {
+	if c.KeyRing == nil {
 		var err error
-		if c.Ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
+		if c.KeyRing, err = config.OpenKeyRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
 			return nil, err
 		}
 	}

@@ -32,15 +32,15 @@ func RecoverSpool(ctx context.Context, conf client.Config, s *spool.Spool) (err 
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	settings := clienthook.SettingsOf(&conf)
-	ring, clk := settings.Ring, settings.Clock
+	ring, clk := settings.KeyRing, settings.Clock
 	if ring == nil {
-		if ring, err = config.OpenRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
+		if ring, err = config.OpenKeyRing(conf.Secret, conf.Key, conf.File, conf.NodeFile); err != nil {
 			return err
 		}
 	}
 	calls := rpc.NewClient(rpc.Identity{
 		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name,
-		Secret: conf.Secret, Ring: ring, Incarnation: adminconn.NewIncarnation(),
+		Secret: conf.Secret, KeyRing: ring, Incarnation: adminconn.NewIncarnation(),
 	}, rpc.ClientOptions{Clock: clk, Logger: conf.Logger, Dial: conf.Dial})
 	defer calls.Close()
 	r := spool.NewRecovery(s, conf.Logger)

@@ -25,7 +25,7 @@ type AddressNode struct {
 	Session uint64 `json:"life"` // the session in which the gateway wrote the report
 	// Has lists the addresses that the gateway holds.
 	Has map[netip.Addr]AddressClaim `json:"has,omitempty"`
-	// Awaits lists the addresses that the gateway is ready to take over, with the holder's Turn.
+	// Awaits lists the addresses that the gateway is ready to take over, with the holder's ownership epoch.
 	Awaits map[netip.Addr]uint64 `json:"awaits,omitempty"`
 	// Failed is the reason why the gateway can hold no address, or empty.
 	Failed string `json:"failed,omitempty"`

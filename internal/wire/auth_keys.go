@@ -80,7 +80,7 @@ type SetTrust struct {
 //
 //wire:message 303
 type Certify struct {
-	Holder    Principal // its ID is not looked at
+	Principal Principal // its ID is not looked at
 	PublicKey []byte    `wire:"KeyBytesMax"`             // PKIX, DER
 	Hosts     []string  `wire:"HostsMax,ashlar.NameMax"` // names and addresses of a node, for clients of its services
 	Inviter   string    `wire:"textMax"`                 // whose token a node has come with
@@ -104,10 +104,10 @@ type Revoke struct {
 // Key is what the masters know of the key of a client or a node. Times are nanoseconds
 // since 1970.
 type Key struct {
-	Holder  Principal
-	Created int64
-	By      string `wire:"textMax"` // the principal that asked for it
-	Revoked int64  // 0 if it is not
+	Principal Principal
+	Created   int64
+	By        string `wire:"textMax"` // the principal that asked for it
+	Revoked   int64  // 0 if it is not
 }
 
 // ListKeys asks for the keys whose IDs are above After. Answer: Keys.
@@ -280,7 +280,7 @@ type GetSuccessorKey struct{}
 //
 //wire:message 316
 type ImportKey struct {
-	Holder Principal
+	Principal Principal
 }
 
 // Recertify asks a node for this cluster's certificate of an imported key. Answer: Recertified.

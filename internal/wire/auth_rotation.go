@@ -136,9 +136,9 @@ const (
 
 // Pending is a node or client for which a rotation waits.
 type Pending struct {
-	Cause   PendingCause
-	Holder  string `wire:"textMax"`   // as in Principal.String
-	Process string `wire:"2*textMax"` // "NAME at ADDRESS", if it is connected
+	Cause     PendingCause
+	Principal string `wire:"textMax"`   // as in Principal.String
+	Process   string `wire:"2*textMax"` // "NAME at ADDRESS", if it is connected
 	// Survives says that the end of the rotation would not cut it off, because it has a certificate from
 	// the new CA, or can read one from its file.
 	Survives bool

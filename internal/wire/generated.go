@@ -2232,7 +2232,7 @@ func (m *SetTrust) Fields(c *Codec) {
 func (*Certify) Kind() Kind { return 303 }
 
 func (m *Certify) Fields(c *Codec) {
-	m.Holder.Fields(c)
+	m.Principal.Fields(c)
 	Blob(c, &m.PublicKey, KeyBytesMax)
 	List(c, &m.Hosts, HostsMax, func(c *Codec, e *string) { Text(c, e, ashlar.NameMax) })
 	Text(c, &m.Inviter, textMax)
@@ -2314,7 +2314,7 @@ func (m *GetSuccessorKey) Fields(c *Codec) {
 func (*ImportKey) Kind() Kind { return 316 }
 
 func (m *ImportKey) Fields(c *Codec) {
-	m.Holder.Fields(c)
+	m.Principal.Fields(c)
 }
 
 func (*Recertify) Kind() Kind { return 317 }
@@ -4951,7 +4951,7 @@ func (m *NFSEntry) Fields(c *Codec) {
 }
 
 func (m *Key) Fields(c *Codec) {
-	m.Holder.Fields(c)
+	m.Principal.Fields(c)
 	I64(c, &m.Created)
 	Text(c, &m.By, textMax)
 	I64(c, &m.Revoked)
@@ -5371,7 +5371,7 @@ func (m *Footprint) Fields(c *Codec) {
 
 func (m *Pending) Fields(c *Codec) {
 	U8(c, &m.Cause)
-	Text(c, &m.Holder, textMax)
+	Text(c, &m.Principal, textMax)
 	Text(c, &m.Process, 2*textMax)
 	Bool(c, &m.Survives)
 }

@@ -26,7 +26,7 @@ const (
 	ProblemSecretAccepted    = "secret_accepted"
 	ProblemRotationPending   = "rotation_pending"
 	ProblemLinkSlow          = "link_slow"
-	ProblemNodeRoom          = "node_room"
+	ProblemNodeSpace         = "node_room"
 	ProblemClockSkew         = "clock_skew"
 	ProblemDiskFailed        = "disk_failed"
 	ProblemDiskStalled       = "disk_stalled"

@@ -120,7 +120,7 @@ func (n *node) start(delay time.Duration) (err error) {
 		return err
 	}
 	id := rpc.Identity{
-		Cluster: clusterID, Role: wire.RoleNode, Name: n.name, Incarnation: ashlar.Incarnation(rand.Uint64() | 1), Secret: secret, Ring: n.ring,
+		Cluster: clusterID, Role: wire.RoleNode, Name: n.name, Incarnation: ashlar.Incarnation(rand.Uint64() | 1), Secret: secret, KeyRing: n.ring,
 	}
 	counters := new(meter.Node)
 	n.server = rpc.NewServer(id, rpc.ServerOptions{Local: c.local, Addrs: []string{n.addr()}, Clock: clk, Logger: n.log})
@@ -128,7 +128,7 @@ func (n *node) start(delay time.Duration) (err error) {
 	leader := masterconn.NewLeader(n.client, c.addrs(), clk, n.log)
 	n.master, err = master.Start(master.Config{
 		Replicas: 2,
-		Name:     n.name, Addr: n.addr(), Cluster: clusterID, Secret: secret, Ring: n.ring, Dir: path.Join(dataDir, "master"), FS: fsys,
+		Name:     n.name, Addr: n.addr(), Cluster: clusterID, Secret: secret, KeyRing: n.ring, Dir: path.Join(dataDir, "master"), FS: fsys,
 		Masters: c.peers(), Server: n.server, RPC: n.client, Clock: clk, Logger: n.log, RepairAfter: repairAfter,
 		SnapshotThresholdBytes: c.logBytes, SegmentBytes: 256 * kib, NoProofOfDeath: true, Chunkserver: true, Trash: trash.Config{Retention: -1},
 		Fatal: func(err error) { panic(fmt.Sprintf("the master of %s ended its process: %v", n.name, err)) },
@@ -156,7 +156,7 @@ func (n *node) start(delay time.Duration) (err error) {
 	})
 	recorder.Handle(n.server)
 	keeper := enrol.NewRenewer(enrol.RenewerConfig{
-		File: trustFile, Ring: n.ring, Leader: leader, Logger: n.log,
+		File: trustFile, KeyRing: n.ring, Leader: leader, Logger: n.log,
 		Hosts: func(context.Context) ([]string, error) { return []string{n.name}, nil },
 	})
 	ctx, cancel := context.WithCancel(context.Background())

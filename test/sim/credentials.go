@@ -142,7 +142,7 @@ func (p *process) newKeeper(leader *masterconn.Leader) (run func()) {
 		return func() {}
 	}
 	keeper := enrol.NewRenewer(enrol.RenewerConfig{
-		Machine: m.host(p.fs), File: m.trustFile(), Ring: p.ring, Leader: leader, Logger: c.logger(m.name),
+		Machine: m.host(p.fs), File: m.trustFile(), KeyRing: p.ring, Leader: leader, Logger: c.logger(m.name),
 		Hosts: func(context.Context) ([]string, error) { return []string{m.name}, nil },
 	})
 	node := &config.Serve{Name: m.name, Advertise: m.addr, Cluster: c.id}
@@ -197,7 +197,7 @@ func (r *run) formCluster() error {
 // identity returns the identity of a client. It has the secret only if ring is nil.
 func (c *Cluster) identity(name string, ring *trust.KeyRing) rpc.Identity {
 	id := rpc.Identity{
-		Cluster: c.id, Role: wire.RoleClient, Name: name, Incarnation: ashlar.Incarnation(c.random()), Ring: ring,
+		Cluster: c.id, Role: wire.RoleClient, Name: name, Incarnation: ashlar.Incarnation(c.random()), KeyRing: ring,
 	}
 	if ring == nil {
 		id.Secret = c.secret

@@ -95,7 +95,7 @@ func (p *process) start() error {
 		return err
 	}
 	id := rpc.Identity{
-		Cluster: c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret, Ring: p.ring,
+		Cluster: c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret, KeyRing: p.ring,
 	}
 	local := rpc.NewLocal()
 	p.server = rpc.NewServer(id, rpc.ServerOptions{Local: local, Addrs: []string{m.addr}, Clock: m.clock, Logger: log})
@@ -106,7 +106,7 @@ func (p *process) start() error {
 	}
 	if m.roles.master {
 		p.master, err = master.Start(master.Config{
-			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, Ring: p.ring, Dir: m.disks[0].path + "/master", FS: p.fs,
+			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, KeyRing: p.ring, Dir: m.disks[0].path + "/master", FS: p.fs,
 			Chunkserver: m.roles.chunkserver, Masters: c.masterPeers(), Server: p.server, RPC: p.client, Clock: m.clock, Logger: log,
 			Fatal:    func(error) { m.crash() },
 			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoProofOfDeath: c.conf.NoProofOfDeath, RepairAfter: c.conf.RepairAfter,

@@ -182,7 +182,7 @@ func printBackupJobs(inv *command.Invocation, all []job.Status) {
 			}
 		}
 		warnOfForeignBackup(inv, s.Name, &s.State)
-		for _, r := range health.BackupRisks(&s) {
+		for _, r := range health.BackupProblems(&s) {
 			inv.Sayf("%s\n  next: %s", r.What, r.Next)
 		}
 	}

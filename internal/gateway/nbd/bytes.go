@@ -119,12 +119,12 @@ func (b *bytewise) WriteAt(ctx context.Context, p []byte, off uint64, sync bool)
 	return b.pieces(off, uint64(len(p)), func(at, n uint64) error {
 		return b.Device.WriteAt(ctx, p[at-off:][:n], at, sync)
 	}, func(block, at, n uint64) error {
-		return b.mend(ctx, block, at, p[block+at-off:][:n], sync)
+		return b.writePartial(ctx, block, at, p[block+at-off:][:n], sync)
 	})
 }
 
-// mend writes a part of a block.
-func (b *bytewise) mend(ctx context.Context, block, at uint64, p []byte, sync bool) error {
+// writePartial writes a part of a block.
+func (b *bytewise) writePartial(ctx context.Context, block, at uint64, p []byte, sync bool) error {
 	whole := make([]byte, b.BlockSize())
 	if err := b.Device.ReadAt(ctx, whole, block); err != nil {
 		return err
@@ -158,7 +158,7 @@ func (b *bytewise) zero(ctx context.Context, off, n uint64, sync bool) error {
 		}
 		return b.Device.Zero(ctx, off, n)
 	}, func(block, at, n uint64) error {
-		return b.mend(ctx, block, at, nothing[:n], sync)
+		return b.writePartial(ctx, block, at, nothing[:n], sync)
 	})
 }
 

@@ -226,7 +226,7 @@ func (s *setting) dialTLS(server, key *trust.KeyRing) *peer {
 func TestConnectionsAreAsExportsWantThem(t *testing.T) {
 	keys := trusttest.New(t, nil)
 	node := keys.Node("n1", "nas")
-	s := newSetting(t).guarded("", "", TLS{Ring: node})
+	s := newSetting(t).guarded("", "", TLS{KeyRing: node})
 	peers := []*peer{s.dial(0), s.dialTLS(node, nil), s.dialTLS(node, keys.Key("a", wire.Rights{})), s.dialTLS(node, keys.Key("b", wire.Rights{}))}
 	for i, p := range peers {
 		p.begin("all have one name", strconv.Itoa(i))
@@ -249,7 +249,7 @@ func TestConnectionsAreAsExportsWantThem(t *testing.T) {
 func TestAKeysRulesHoldOnTopOfTheExports(t *testing.T) {
 	keys := trusttest.New(t, nil)
 	node := keys.Node("n1", "nas")
-	s := newSetting(t).guarded("", "mtls", TLS{Ring: node})
+	s := newSetting(t).guarded("", "mtls", TLS{KeyRing: node})
 	with := func(r wire.Rights) *peer { return s.dialTLS(node, keys.Key("k", r)) }
 	begun := func(p *peer) *peer { p.begin("one", "boot"); return p }
 	volume := s.mount.Volume().ID
@@ -282,7 +282,7 @@ func TestAPredecessorsKeyHasItsRecordedRightsUntilItIsRevoked(t *testing.T) {
 	keys, old := trusttest.New(t, nil), trusttest.New(t, nil).Key("web", wire.Rights{})
 	node, recorded := keys.Node("n1", "nas"), old.Credential().Principal
 	recorded.Squash, recorded.Authority = true, nil // a record names no CA
-	s := newSetting(t).guarded("", "mtls", TLS{Ring: node, IdentifyPredecessorKey: func([]byte) (wire.Principal, error) { return recorded, nil }})
+	s := newSetting(t).guarded("", "mtls", TLS{KeyRing: node, IdentifyPredecessorKey: func([]byte) (wire.Principal, error) { return recorded, nil }})
 	p := s.dialTLS(node, old)
 	p.begin("one", "boot")
 	p.isTakenFor("65534")
@@ -294,7 +294,7 @@ func TestAPredecessorsKeyHasItsRecordedRightsUntilItIsRevoked(t *testing.T) {
 
 func TestAConfiguredCertificateIsRenewedWithoutARestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "nfs.pem")
-	s := newSetting(t).guarded("", "tls", TLS{Ring: trusttest.New(t, nil).Node("n1"), CertificateFile: file, KeyFile: file})
+	s := newSetting(t).guarded("", "tls", TLS{KeyRing: trusttest.New(t, nil).Node("n1"), CertificateFile: file, KeyFile: file})
 	for _, name := range []string{"first", "second"} {
 		bought := trusttest.New(t, nil).Node(name, "nas")
 		text, err := bought.Credential().Text(nil)

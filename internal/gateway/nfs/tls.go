@@ -11,8 +11,8 @@ import (
 
 // TLS is what a gateway shows to clients that ask for it (RFC 9289), and whom it believes.
 type TLS struct {
-	// Ring knows the cluster's keys, and has the node's certificate. Without one there is no TLS.
-	Ring *trust.KeyRing
+	// KeyRing knows the cluster's keys, and has the node's certificate. Without one there is no TLS.
+	KeyRing *trust.KeyRing
 	// CertificateFile and KeyFile, unless "", are shown in place of the node's. They are read for each connection.
 	CertificateFile, KeyFile string
 	// IdentifyPredecessorKey, unless nil, identifies a certificate that the cluster's CA has not signed.
@@ -23,10 +23,10 @@ type TLS struct {
 
 func (s *Server) Certificate() *tls.Certificate {
 	switch {
-	case s.tls.Ring == nil:
+	case s.tls.KeyRing == nil:
 		return nil
 	case s.tls.CertificateFile == "":
-		return s.tls.Ring.Certificate()
+		return s.tls.KeyRing.Certificate()
 	}
 	c, err := tls.LoadX509KeyPair(s.tls.CertificateFile, s.tls.KeyFile)
 	if err != nil {
@@ -38,7 +38,7 @@ func (s *Server) Certificate() *tls.Certificate {
 
 // Identify implements oncrpc.Securer. Whether the key is good is asked at each call.
 func (s *Server) Identify(chain [][]byte) (any, error) {
-	h, err := s.tls.Ring.Principal(chain)
+	h, err := s.tls.KeyRing.Principal(chain)
 	if err != nil && len(chain) > 0 && s.tls.IdentifyPredecessorKey != nil {
 		h, err = s.tls.IdentifyPredecessorKey(chain[0])
 	}
@@ -56,7 +56,7 @@ func (c *request) keyRefused() bool {
 	if c.key() == nil {
 		return false
 	}
-	err := c.s.tls.Ring.Admits(c.key(), c.call.Conn.Remote.String())
+	err := c.s.tls.KeyRing.Admits(c.key(), c.call.Conn.Remote.String())
 	if err != nil {
 		c.s.log.Info("nfs: rejected a client's TLS key", "client", c.call.Conn.Remote, "err", err)
 	} else if c.s.tls.KeyUsed != nil {

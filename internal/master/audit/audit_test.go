@@ -73,8 +73,8 @@ func TestWhatDocumentsSay(t *testing.T) {
 	live, _, err := session.Make(&s.tx, 1, &session.Request{Name: "gateway n1", Incarnation: 1})
 	s.check(err)
 	net := netip.MustParsePrefix("192.0.2.1/24")
-	has := func(life ashlar.SessionID, turn uint64) state.AddressNode {
-		return state.AddressNode{Session: uint64(life), Has: map[netip.Addr]state.AddressClaim{net.Addr(): {Epoch: turn}}}
+	has := func(life ashlar.SessionID, epoch uint64) state.AddressNode {
+		return state.AddressNode{Session: uint64(life), Has: map[netip.Addr]state.AddressClaim{net.Addr(): {Epoch: epoch}}}
 	}
 	image := func(snapshots ...client.ImageSnapshot) client.ImageInfo {
 		return client.ImageInfo{Size: 512, Snapshots: snapshots}

@@ -52,30 +52,32 @@ func trouble(kind, subject, was, now string, begins, ends string) []wire.Event {
 // addresses adds what a gateway says of floating addresses: state.AddressNode.
 func (c *change) addresses(log event.Log) error {
 	was, now := decode[struct {
-		Life           uint64
-		Has            map[string]struct{ Turn uint64 }
-		Failed, Ailing string
-		Lapsed         map[string]struct {
-			Turn    uint64
-			Stalled int64 `json:"stalled_ms"`
+		Session uint64 `json:"life"`
+		Has     map[string]struct {
+			Epoch uint64 `json:"turn"`
 		}
+		Failed, Ailing string
+		Expired        map[string]struct {
+			Epoch   uint64 `json:"turn"`
+			Stalled int64  `json:"stalled_ms"`
+		} `json:"lapsed"`
 	}](c)
 	events := trouble(wire.EventGateway, c.subject, cmp.Or(was.Failed, was.Ailing), cmp.Or(now.Failed, now.Ailing),
 		"cannot hold floating addresses", "can hold floating addresses again")
-	for _, addr := range slices.Sorted(maps.Keys(now.Lapsed)) {
-		lapse := now.Lapsed[addr]
-		if lapse == was.Lapsed[addr] {
+	for _, addr := range slices.Sorted(maps.Keys(now.Expired)) {
+		expiry := now.Expired[addr]
+		if expiry == was.Expired[addr] {
 			continue
 		}
 		events = append(events, wire.Event{
-			Kind: wire.EventAddress, Subject: addr, What: "expired on " + c.subject, Cause: wire.AddressExpiryCause(lapse.Stalled), Epoch: ashlar.Epoch(lapse.Turn),
+			Kind: wire.EventAddress, Subject: addr, What: "expired on " + c.subject, Cause: wire.AddressExpiryCause(expiry.Stalled), Epoch: ashlar.Epoch(expiry.Epoch),
 		})
 	}
 	for _, addr := range slices.Sorted(maps.Keys(now.Has)) {
 		if old, had := was.Has[addr]; had && old == now.Has[addr] {
 			continue
 		}
-		last, err := event.Swap(log.Tx, addressPrefix+addr, fmt.Sprint(now.Life, " ", c.subject))
+		last, err := event.Swap(log.Tx, addressPrefix+addr, fmt.Sprint(now.Session, " ", c.subject))
 		if err != nil {
 			return err
 		}
@@ -83,11 +85,11 @@ func (c *change) addresses(log event.Log) error {
 		if err != nil {
 			return err
 		}
-		if lapse, ok := now.Lapsed[addr]; ok && lapse.Turn+1 >= now.Has[addr].Turn {
+		if expiry, ok := now.Expired[addr]; ok && expiry.Epoch+1 >= now.Has[addr].Epoch {
 			cause = "it had expired there"
 		}
 		events = append(events, wire.Event{
-			Kind: wire.EventAddress, Subject: addr, What: "is held by " + c.subject, Cause: cause, Epoch: ashlar.Epoch(now.Has[addr].Turn),
+			Kind: wire.EventAddress, Subject: addr, What: "is held by " + c.subject, Cause: cause, Epoch: ashlar.Epoch(now.Has[addr].Epoch),
 		})
 	}
 	return log.Add(events...)
@@ -95,11 +97,11 @@ func (c *change) addresses(log event.Log) error {
 
 // whyMoved says what became of who had an address last, given its session and name.
 func whyMoved(tx meta.Tx, last string) (string, error) {
-	life, name, ok := strings.Cut(last, " ")
+	number, name, ok := strings.Cut(last, " ")
 	if !ok {
 		return "", nil
 	}
-	id, _ := strconv.ParseUint(life, 10, 64) // 0 is no session
+	id, _ := strconv.ParseUint(number, 10, 64) // 0 is no session
 	_, err := session.Live(tx, ashlar.SessionID(id))
 	if errors.Is(err, ashlar.NoSession) {
 		return name + " held it, and its session ended", nil

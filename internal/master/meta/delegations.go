@@ -50,7 +50,7 @@ func delegate(tx Tx, env *Env, id ashlar.SessionID, m *wire.Delegate) (wire.Mess
 	if err := CheckDelegate(tx, env, m); err != nil {
 		return nil, "", err
 	}
-	return &wire.Empty{}, fmt.Sprintf("read delegation for tenant %d", uint64(id)), NFSClients(tx).Delegate(id, m.Entry)
+	return &wire.Empty{}, fmt.Sprintf("read delegation for NFS client %d", uint64(id)), NFSClients(tx).Delegate(id, m.Entry)
 }
 
 // CountDelegations evaluates wire.CountDelegations.

@@ -29,7 +29,7 @@ func NFSClients(tx Tx) nfsclient.Table {
 // evaluateFor evaluates an operation that is done for an NFS client.
 func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note string, err error) {
 	if !wire.AllowedOnBehalf(o.Body) {
-		return nil, "", ashlar.E("tenant", ashlar.Invalid, fmt.Sprintf("%T", o.Body), nil)
+		return nil, "", ashlar.E("use NFS client record", ashlar.Invalid, fmt.Sprintf("%T", o.Body), nil)
 	}
 	t := NFSClients(tx)
 	x, err := t.Hosted(o.Session, o.For.ClientEpoch)
@@ -45,15 +45,15 @@ func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note s
 	case *wire.Delegate:
 		return delegate(tx, env, x.ID, m)
 	case *wire.PutNFSEntries:
-		return &wire.Empty{}, fmt.Sprintf("%d notes of tenant %d", len(m.List), uint64(x.ID)), t.Put(x.ID, m.List)
+		return &wire.Empty{}, fmt.Sprintf("%d entries of NFS client %d", len(m.List), uint64(x.ID)), t.Put(x.ID, m.List)
 	case *wire.LabelNFSClient:
 		t.Relabel(x, m.Label)
-		return &wire.Empty{}, fmt.Sprintf("tenant %d is now %q", uint64(x.ID), m.Label), nil
+		return &wire.Empty{}, fmt.Sprintf("NFS client %d is now %q", uint64(x.ID), m.Label), nil
 	case *wire.LeaveNFSClient:
 		if err = t.Put(x.ID, m.List); err == nil {
 			t.Leave(x)
 		}
-		return &wire.Empty{}, fmt.Sprintf("tenant %d left", uint64(x.ID)), err
+		return &wire.Empty{}, fmt.Sprintf("NFS client %d left", uint64(x.ID)), err
 	case *wire.ExpireNFSClient:
 		note, err := setLeaseExpired(tx, env, x.ClientEpoch, m.Expired)
 		return &wire.Empty{}, note, err
@@ -115,7 +115,7 @@ func takeNFSClient(t nfsclient.Table, host ashlar.SessionID, m *wire.TakeNFSClie
 	if x, err = t.Take(host, m); err != nil {
 		return nil, "", err
 	}
-	return x, fmt.Sprintf("tenant %d taken, turn %d: %q", uint64(x.ID), x.Number, x.Label), nil
+	return x, fmt.Sprintf("NFS client %d taken, epoch %d: %q", uint64(x.ID), x.Number, x.Label), nil
 }
 
 // someEntries returns as many as a message takes.
@@ -160,7 +160,7 @@ func clearNFSClient(tx Tx, env *Env, x *wire.NFSClient, forget bool) (more bool,
 	for i := range list {
 		list[i].Value = nil
 	}
-	note = fmt.Sprintf("tenant %d cleared", uint64(x.ID))
+	note = fmt.Sprintf("NFS client %d cleared", uint64(x.ID))
 	if err := t.Put(x.ID, list); err != nil || len(list) == wire.NFSEntriesMax {
 		return true, note, err
 	}
@@ -179,20 +179,20 @@ func clearNFSClient(tx Tx, env *Env, x *wire.NFSClient, forget bool) (more bool,
 
 // ExpireNFSClient ends the lease of an NFS client that has had no host since an ownership epoch. An NFS client with locks or
 // open files is marked as expired. Of any other it removes a part, and reports whether more is left.
-func ExpireNFSClient(tx Tx, env *Env, turn wire.ClientEpoch) (more bool, note string, err error) {
+func ExpireNFSClient(tx Tx, env *Env, epoch wire.ClientEpoch) (more bool, note string, err error) {
 	t := NFSClients(tx)
-	x, err := t.Get(turn.ID)
+	x, err := t.Get(epoch.ID)
 	switch {
 	case errors.Is(err, ashlar.NotExist):
 		return false, "", nil
-	case err != nil || x.ClientEpoch != turn || x.Gateway != 0:
+	case err != nil || x.ClientEpoch != epoch || x.Gateway != 0:
 		return false, "", err
 	}
 	switch n, err := StateOf(tx, x); {
 	case err != nil || n > 0 && x.Keep:
 		return false, "", err
 	case n > 0:
-		note, err := setLeaseExpired(tx, env, turn, true)
+		note, err := setLeaseExpired(tx, env, epoch, true)
 		return false, note, err
 	}
 	return clearNFSClient(tx, env, x, true)

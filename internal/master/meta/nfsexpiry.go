@@ -31,22 +31,22 @@ func OpensOf(body wire.Message) (opens []wire.NFSEntry) {
 }
 
 // setLeaseExpired evaluates wire.ExpireNFSClient.
-func setLeaseExpired(tx Tx, env *Env, turn wire.ClientEpoch, expired bool) (note string, err error) {
+func setLeaseExpired(tx Tx, env *Env, epoch wire.ClientEpoch, expired bool) (note string, err error) {
 	if !expired {
-		NFSClients(tx).DeleteExpiry(turn.ID)
-		return fmt.Sprintf("tenant %d is back", uint64(turn.ID)), nil
+		NFSClients(tx).DeleteExpiry(epoch.ID)
+		return fmt.Sprintf("NFS client %d is back", uint64(epoch.ID)), nil
 	}
-	return fmt.Sprintf("tenant %d lapsed", uint64(turn.ID)), NFSClients(tx).ExpireLease(turn, env.Timestamp())
+	return fmt.Sprintf("the lease of NFS client %d has expired", uint64(epoch.ID)), NFSClients(tx).ExpireLease(epoch, env.Timestamp())
 }
 
 // RemoveExpiredClient removes a part of an NFS client if it is still expired in an ownership epoch, and reports whether more
 // is left. It returns the NFS client once it has removed the last part.
-func RemoveExpiredClient(tx Tx, env *Env, turn wire.ClientEpoch) (removed *wire.NFSClient, more bool, note string, err error) {
+func RemoveExpiredClient(tx Tx, env *Env, epoch wire.ClientEpoch) (removed *wire.NFSClient, more bool, note string, err error) {
 	t := NFSClients(tx)
-	if l, expired, err := t.Expiry(turn.ID); !expired || l.ClientEpoch != turn {
+	if l, expired, err := t.Expiry(epoch.ID); !expired || l.ClientEpoch != epoch {
 		return nil, false, "", err
 	}
-	x, err := t.Get(turn.ID)
+	x, err := t.Get(epoch.ID)
 	if err != nil {
 		return nil, false, "", err
 	}

@@ -11,7 +11,7 @@ import (
 
 // I-13
 func TestAKeyGetsNoWriteGrantForAStagedOrLockedFile(t *testing.T) {
-	w, ring := newWorld(t), trusttest.New(t, nil).Node("n1")
+	w, keyRing := newWorld(t), trusttest.New(t, nil).Node("n1")
 	h, ref := w.key(wire.Rights{}), wire.BucketRef{Name: "b", ID: 1}
 	w.must(nil, &wire.CreateBucket{BucketRef: ref, Volume: "ours", Settings: wire.BucketSettings{Versioning: wire.VersioningEnabled, ObjectLock: true}})
 	files := w.must(nil, &wire.StageFiles{BucketRef: ref, Count: 2}).(*wire.StagedFiles).Files
@@ -23,11 +23,11 @@ func TestAKeyGetsNoWriteGrantForAStagedOrLockedFile(t *testing.T) {
 		&wire.Make{Parent: w.ours.Root, Name: "locked", Type: ashlar.TypeFile, Open: true}, &wire.Readdir{Inode: w.ours.Root, Plus: true},
 	} {
 		reply, seen := w.must(h, m), false
-		if err := Show(w, ring, h, &wire.Operation{Session: w.session, Body: m}, reply); err != nil {
+		if err := Show(w, keyRing, h, &wire.Operation{Session: w.session, Body: m}, reply); err != nil {
 			t.Fatal(err)
 		}
 		wire.EachObject(reply, func(o *wire.Object, a *ashlar.Attr) {
-			terms, err := ring.Granted(h.ID, o.Layer, o.Grant)
+			terms, err := keyRing.Granted(h.ID, o.Layer, o.Grant)
 			if seen = true; err != nil || terms.Write != (a.Inode == w.ours.file) {
 				t.Errorf("%T%+v: the grant for %d is %+v, %v", m, m, a.Inode, terms, err)
 			}

@@ -177,16 +177,16 @@ func TestAJournalUsesOnlyTheNumbersOfItsKey(t *testing.T) {
 
 func TestTheOutcomeOfAJournalComesWithGrants(t *testing.T) {
 	w := newWorld(t)
-	h, ring := w.key(wire.Rights{}), trusttest.New(t, nil).Node("n1")
+	h, keyRing := w.key(wire.Rights{}), trusttest.New(t, nil).Node("n1")
 	w.journal(h, w.reserve(h))
 	session.Expire(w, w.session, 0)
 	m := &wire.Outcome{Session: w.session, Seq: w.seq}
 	reply, _ := session.Outcome(w, m)
 	var r wire.JournalReply
-	if err := Show(w, ring, h, m, reply); err != nil || wire.Decode(reply.Result, &r) != nil {
+	if err := Show(w, keyRing, h, m, reply); err != nil || wire.Decode(reply.Result, &r) != nil {
 		t.Fatal(reply, err)
 	}
-	if terms, err := ring.Granted(h.ID, r.Results[0].Object.Layer, r.Results[0].Object.Grant); err != nil || !terms.Write {
+	if terms, err := keyRing.Granted(h.ID, r.Results[0].Object.Layer, r.Results[0].Object.Grant); err != nil || !terms.Write {
 		t.Errorf("%+v", r)
 	}
 }
@@ -218,7 +218,7 @@ func TestAKeyFindsItsImagesBehindPagesOfOthers(t *testing.T) {
 
 func TestAKeyWritesToTheImageThatItOwnsAndToNoSnapshot(t *testing.T) {
 	for _, all := range []bool{false, true} {
-		w, ring := newWorld(t), trusttest.New(t, nil).Node("n1")
+		w, keyRing := newWorld(t), trusttest.New(t, nil).Node("n1")
 		v := w.volume(ashlar.ImageVolume("default"))
 		h := w.key(wire.Rights{Volumes: []ashlar.VolumeID{v.ID}})
 		if all {
@@ -232,11 +232,11 @@ func TestAKeyWritesToTheImageThatItOwnsAndToNoSnapshot(t *testing.T) {
 			if errors.Is(err, ashlar.Permission) {
 				return 0
 			}
-			if err != nil || Show(w, ring, h, &wire.Operation{Session: w.session, Body: m}, reply) != nil {
+			if err != nil || Show(w, keyRing, h, &wire.Operation{Session: w.session, Body: m}, reply) != nil {
 				t.Fatalf("%T: %v", m, err)
 			}
 			wire.EachObject(reply, func(o *wire.Object, _ *ashlar.Attr) {
-				if terms, err := ring.Granted(h.ID, o.Layer, o.Grant); err != nil {
+				if terms, err := keyRing.Granted(h.ID, o.Layer, o.Grant); err != nil {
 					t.Errorf("%T%+v gives no grant", m, m)
 				} else if terms.Write {
 					n++

@@ -12,7 +12,7 @@ import (
 
 // Show makes the answer to a request that Check has passed one for the key: it takes out what is
 // of other volumes, and adds grants.
-func Show(tx key.Tx, ring *trust.KeyRing, h *wire.Principal, request, reply wire.Message) error {
+func Show(tx key.Tx, keyRing *trust.KeyRing, h *wire.Principal, request, reply wire.Message) error {
 	c := &check{tx: tx, key: h}
 	if o, ok := request.(*wire.Operation); ok {
 		c.op, request = o, o.Body
@@ -23,27 +23,27 @@ func Show(tx key.Tx, ring *trust.KeyRing, h *wire.Principal, request, reply wire
 	case *wire.ListDocuments:
 		c.showDocuments(m, reply.(*wire.DocumentsPage))
 	case *wire.Outcome:
-		c.showOutcome(ring, m, reply.(*wire.OutcomeReply))
+		c.showOutcome(keyRing, m, reply.(*wire.OutcomeReply))
 	default:
-		c.grant(ring, reply)
+		c.grant(keyRing, reply)
 	}
 	return c.err
 }
 
 // grant gives a grant for every file in an answer. Who may write or execute has to read for that.
-func (c *check) grant(ring *trust.KeyRing, reply wire.Message) {
+func (c *check) grant(keyRing *trust.KeyRing, reply wire.Message) {
 	wire.EachObject(reply, func(o *wire.Object, a *ashlar.Attr) {
 		if may := reach(c.key, a); o.Layer != 0 && may != 0 {
-			o.Grant = ring.Grant(c.key.ID, o.Layer, trust.Terms{Gen: o.Gen, Write: may&mayWrite != 0 && !c.shielded(reply, a)})
+			o.Grant = keyRing.Grant(c.key.ID, o.Layer, trust.Terms{Gen: o.Gen, Write: may&mayWrite != 0 && !c.shielded(reply, a)})
 		}
 	})
 }
 
 // showOutcome gives grants with an answer that was kept.
-func (c *check) showOutcome(ring *trust.KeyRing, m *wire.Outcome, r *wire.OutcomeReply) {
+func (c *check) showOutcome(keyRing *trust.KeyRing, m *wire.Outcome, r *wire.OutcomeReply) {
 	kept, err := session.Kept(c.tx, m.Session, m.Seq)
 	if kept != nil && r.Done {
-		c.grant(ring, kept)
+		c.grant(keyRing, kept)
 		r.Result, err = wire.Encode(nil, kept)
 	}
 	c.fail(err)

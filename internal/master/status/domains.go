@@ -11,8 +11,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// layoutRisks are the problems that follow from the configuration of a cluster. Waiting does not end them.
-var layoutRisks = []string{wire.ProblemPoolOneReplica, wire.ProblemMastersShareRack}
+// layoutProblems are the problems that follow from the configuration of a cluster. Waiting does not end them.
+var layoutProblems = []string{wire.ProblemPoolOneReplica, wire.ProblemMastersShareRack}
 
 // domains reports data and metadata that the loss of one failure domain would endanger.
 func (r *builder) domains() {

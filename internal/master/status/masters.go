@@ -69,14 +69,14 @@ func (r *builder) masters() {
 		}
 		explained := false
 		for _, p := range r.Masters[m.ID].Problems {
-			if _, isChunkserver := r.Chunkservers[r.v.NodeByName(m.Name)]; isChunkserver && p.Kind == wire.ProblemNodeRoom {
+			if _, isChunkserver := r.Chunkservers[r.v.NodeByName(m.Name)]; isChunkserver && p.Kind == wire.ProblemNodeSpace {
 				continue // the list of nodes reports it
 			}
 			if p.Severity == unavailable {
 				p.Severity = atRisk // this leader serves
 			}
 			r.s.Problems = append(r.s.Problems, p)
-			explained = explained || p.Kind != wire.ProblemMasterRepaired && p.Kind != wire.ProblemNodeRoom
+			explained = explained || p.Kind != wire.ProblemMasterRepaired && p.Kind != wire.ProblemNodeSpace
 		}
 		if why := r.Masters[m.ID].Stopped; !up && why != "" {
 			r.problem(ofNode(wire.ProblemMasterStopped, m.Name), warning, fmt.Sprintf("the master on node %s has stopped: %s", m.Name, why),

@@ -84,7 +84,7 @@ func DataDirProblems(node string, total, free uint64) []wire.Problem {
 		return nil
 	}
 	return []wire.Problem{{
-		Kind: wire.ProblemNodeRoom, Subject: node, Node: node, Severity: warning,
+		Kind: wire.ProblemNodeSpace, Subject: node, Node: node, Severity: warning,
 		What: fmt.Sprintf("node %s has only %d MiB free for its data directory", node, free>>20),
 		Next: "free some space on that file system: a master stops when its data directory is full, and all masters need about the same space",
 	}}

@@ -162,7 +162,7 @@ func (r *builder) finish() {
 		return 1
 	})
 	r.s.Settled = r.s.Redundant && !slices.ContainsFunc(r.s.Problems, func(p wire.Problem) bool {
-		return p.Severity != warning && !slices.Contains(layoutRisks, p.Kind)
+		return p.Severity != warning && !slices.Contains(layoutProblems, p.Kind)
 	})
 	r.s.Health = healthy
 	if len(r.s.Problems) > 0 && r.s.Problems[0].Severity != warning {

@@ -13,7 +13,7 @@ func (r *builder) trust() {
 			"give a key to each client that uses the secret, then run `ashlar trust retire-secret`")
 	}
 	if s := r.Rotation; s != nil && s.Settled && len(s.Pending) > 0 {
-		what := "the old certificate authority is still valid, because its rotation waits for " + s.Pending[0].Holder
+		what := "the old certificate authority is still valid, because its rotation waits for " + s.Pending[0].Principal
 		if more := len(s.Pending) + int(s.Omitted) - 1; more > 0 {
 			what += fmt.Sprintf(" and %d more", more)
 		}

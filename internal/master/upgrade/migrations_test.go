@@ -95,16 +95,16 @@ func TestMigrationDeletesOnlyStaleLapses(t *testing.T) {
 	for n := range 2 * batchRecords {
 		x, err := table.Take(1, &wire.TakeNFSClient{Name: string(rune('a' + n)), Label: "client"})
 		must(t, err)
-		switch turn := x.ClientEpoch; n % 3 {
+		switch epoch := x.ClientEpoch; n % 3 {
 		case 0:
-			must(t, table.ExpireLease(turn, 5))
-			valid = append(valid, wire.NFSExpiry{ClientEpoch: turn, Since: 5})
+			must(t, table.ExpireLease(epoch, 5))
+			valid = append(valid, wire.NFSExpiry{ClientEpoch: epoch, Since: 5})
 		case 1: // another gateway has taken it since
-			turn.Number--
-			must(t, table.ExpireLease(turn, 5))
+			epoch.Number--
+			must(t, table.ExpireLease(epoch, 5))
 		case 2:
 			table.Forget(x)
-			must(t, table.ExpireLease(turn, 5))
+			must(t, table.ExpireLease(epoch, 5))
 		}
 	}
 	migrate(t, tx)

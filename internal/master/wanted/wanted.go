@@ -19,9 +19,9 @@ type Table struct {
 }
 
 type want struct {
-	turn wire.ClientEpoch
-	host ashlar.SessionID
-	over chan struct{} // buffered 1
+	epoch wire.ClientEpoch
+	host  ashlar.SessionID
+	over  chan struct{} // buffered 1
 }
 
 // Await returns an NFS client, which find reads from the state, when no session other than by is its host, or as it is
@@ -38,7 +38,7 @@ func (t *Table) Await(ctx context.Context, by ashlar.SessionID, find func() (wir
 		if x.Gateway == 0 || x.Gateway == by {
 			return x, nil
 		}
-		if w == nil || w.turn != x.ClientEpoch {
+		if w == nil || w.epoch != x.ClientEpoch {
 			w = t.replace(w, &want{x.ClientEpoch, x.Gateway, make(chan struct{}, 1)})
 			continue // it may have been left before that
 		}
@@ -66,11 +66,11 @@ func (t *Table) replace(old, w *want) *want {
 }
 
 // Left is told when the state says that a host has left an NFS client, or with 0 all of them.
-func (t *Table) Left(host, tenant ashlar.SessionID) {
+func (t *Table) Left(host, nfsClient ashlar.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, w := range t.wants {
-		if w.host == host && (tenant == 0 || w.turn.ID == tenant) {
+		if w.host == host && (nfsClient == 0 || w.epoch.ID == nfsClient) {
 			select {
 			case w.over <- struct{}{}:
 			default:
@@ -100,7 +100,7 @@ func (t *Table) of(host ashlar.SessionID) (*wire.Wanted, <-chan struct{}) {
 	r := new(wire.Wanted)
 	for _, w := range t.wants {
 		if w.host == host && len(r.Clients) < wire.NFSClientsMax {
-			r.Clients = append(r.Clients, w.turn)
+			r.Clients = append(r.Clients, w.epoch)
 		}
 	}
 	if t.news == nil {

@@ -127,7 +127,7 @@ func TestMessagesWaitForTheirReceiverAlone(t *testing.T) {
 		w.within(35*second, "disk/4 begins")
 		w.wrong()
 		w.within(hour, "disk/4 over")
-		if r, _ := Risks(w.t.Context(), &w.docs); len(r) != 1 || r[0].Subject != "pager" {
+		if r, _ := Problems(w.t.Context(), &w.docs); len(r) != 1 || r[0].Subject != "pager" {
 			w.t.Errorf("status says %v", r)
 		}
 		w.kill("n1")
@@ -136,7 +136,7 @@ func TestMessagesWaitForTheirReceiverAlone(t *testing.T) {
 		w.do(func() { w.blocked = nil })
 		w.within(retryMax + 5*second)
 		w.told("pager", "disk/4 begins", "disk/4 over")
-		if r, _ := Risks(w.t.Context(), &w.docs); len(r) != 0 {
+		if r, _ := Problems(w.t.Context(), &w.docs); len(r) != 0 {
 			w.t.Errorf("status says %v", r)
 		}
 	})

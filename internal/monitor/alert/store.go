@@ -111,8 +111,8 @@ func (s *alertState) shrink() (shrunk bool) {
 	return shrunk
 }
 
-// Risks warn of receivers that messages do not reach.
-func Risks(ctx context.Context, from ashlar.DocumentReader) (out []wire.Problem, err error) {
+// Problems warn of receivers that messages do not reach.
+func Problems(ctx context.Context, from ashlar.DocumentReader) (out []wire.Problem, err error) {
 	s, err := readSummary(ctx, from)
 	if err != nil || len(s.Failing) == 0 {
 		return nil, err

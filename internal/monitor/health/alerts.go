@@ -11,7 +11,7 @@ import (
 )
 
 func checkAlerts(ctx context.Context, c *admin.Conn, _ *Report) ([]wire.Problem, error) {
-	return alert.Risks(ctx, c)
+	return alert.Problems(ctx, c)
 }
 
 // ForAlerts returns what alerts are decided by.

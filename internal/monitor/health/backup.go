@@ -12,16 +12,16 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-func checkBackupJobs(ctx context.Context, c *admin.Conn, r *Report) (risks []wire.Problem, err error) {
+func checkBackupJobs(ctx context.Context, c *admin.Conn, r *Report) (problems []wire.Problem, err error) {
 	r.BackupJobs, err = job.List(ctx, c, time.Now())
 	for i := range r.BackupJobs {
-		risks = append(risks, BackupRisks(&r.BackupJobs[i])...)
+		problems = append(problems, BackupProblems(&r.BackupJobs[i])...)
 	}
-	return risks, err
+	return problems, err
 }
 
-// BackupRisks returns the problems of a backup job. The data in the cluster is not at risk, so they are warnings.
-func BackupRisks(s *job.Status) (out []wire.Problem) {
+// BackupProblems returns the problems of a backup job. The data in the cluster is not at risk, so they are warnings.
+func BackupProblems(s *job.Status) (out []wire.Problem) {
 	name := ashlar.Printable(s.Name)
 	add := func(kind, what, advice string) {
 		out = append(out, wire.Problem{Severity: "warning", Kind: kind, Subject: name, What: what, Next: advice})

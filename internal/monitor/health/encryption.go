@@ -19,7 +19,7 @@ func checkEncryption(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Pr
 	if r.Encryption, err = c.Encryption(ctx, admin.NodesOf(r.Status, r.Gateways)); err != nil {
 		return nil, err
 	}
-	return encryptionRisks(r.Encryption, r.Disks), nil
+	return encryptionProblems(r.Encryption, r.Disks), nil
 }
 
 // lockedAtMasters returns the locked locations of the masters that respond. A master that starts waits
@@ -32,13 +32,13 @@ func lockedAtMasters(ctx context.Context, c *admin.Conn, masters []MasterWord) [
 		}
 		return all
 	})
-	risks := encryptionRisks(&admin.Encryption{Locations: slices.Concat(found...)}, nil)
-	label(risks)
-	return risks
+	problems := encryptionProblems(&admin.Encryption{Locations: slices.Concat(found...)}, nil)
+	label(problems)
+	return problems
 }
 
-// encryptionRisks omits the nodes that have not reported, which have their own problems.
-func encryptionRisks(e *admin.Encryption, disks []wire.DiskStatus) (out []wire.Problem) {
+// encryptionProblems omits the nodes that have not reported, which have their own problems.
+func encryptionProblems(e *admin.Encryption, disks []wire.DiskStatus) (out []wire.Problem) {
 	for _, l := range e.Locations {
 		risk := wire.Problem{Severity: "warning", Subject: ashlar.Printable(l.Node + ":" + l.Path), Node: l.Node, What: l.String()}
 		switch {

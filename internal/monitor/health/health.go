@@ -64,9 +64,9 @@ func Complete(ctx context.Context, c *admin.Conn, st *wire.Status) *Report {
 	adviseRemoval(st)
 	for _, part := range []check{checkSchedules, checkBackupJobs, checkGateways, checkUnserved, checkSources, checkPublished, checkAddresses, checkSMB, checkS3, checkKeys, checkEncryption, checkAlerts} {
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
-		risks, err := part(ctx, c, r)
+		problems, err := part(ctx, c, r)
 		cancel()
-		r.Problems = append(r.Problems, risks...)
+		r.Problems = append(r.Problems, problems...)
 		r.Partial = r.Partial || err != nil && ashlar.KindOf(err) != ashlar.Corrupt // which would never end
 	}
 	label(r.Problems)
@@ -85,16 +85,16 @@ func checkSchedules(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Pro
 	r.Schedules, err = schedule.List(ctx, c)
 	if errors.Is(err, ashlar.Corrupt) {
 		names, err := schedule.Corrupt(ctx, c)
-		return corruptScheduleRisks(names), err
+		return corruptScheduleProblems(names), err
 	}
-	return scheduleRisks(r.Schedules), err
+	return scheduleProblems(r.Schedules), err
 }
 
 func checkGateways(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Problem, err error) {
 	if r.Gateways, err = c.GatewayInfos(ctx); r.Gateways == nil {
 		return nil, err
 	}
-	return gatewayRisks(r.Gateways), nil // an error is of one that is shown as silent
+	return gatewayProblems(r.Gateways), nil // an error is of one that is shown as silent
 }
 
 func checkAddresses(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem, error) {
@@ -103,7 +103,7 @@ func checkAddresses(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Probl
 		return nil, err
 	}
 	r.Addresses = address.ViewOf(all, r.Gateways)
-	return addressRisks(r.Addresses), nil
+	return addressProblems(r.Addresses), nil
 }
 
 func checkSMB(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem, error) {
@@ -112,5 +112,5 @@ func checkSMB(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem, er
 		return nil, err
 	}
 	r.SMB = st
-	return smbRisks(st), nil
+	return smbProblems(st), nil
 }

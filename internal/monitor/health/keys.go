@@ -20,11 +20,11 @@ const (
 func checkKeys(ctx context.Context, c *admin.Conn, _ *Report) ([]wire.Problem, error) {
 	now := time.Now()
 	keys, err := c.ExpiringKeys(ctx, now.Add(expiryNotice))
-	return keyRisks(keys, now), err
+	return keyProblems(keys, now), err
 }
 
-// keyRisks reports the keys that are in use. Their expiry is near or past.
-func keyRisks(keys []admin.Key, now time.Time) (out []wire.Problem) {
+// keyProblems reports the keys that are in use. Their expiry is near or past.
+func keyProblems(keys []admin.Key, now time.Time) (out []wire.Problem) {
 	slices.SortStableFunc(keys, func(a, b admin.Key) int { return a.Expires.Compare(b.Expires) })
 	for _, k := range keys {
 		if now.Sub(k.LastUsed) > inUseFor || !k.Expires.After(now) {

@@ -37,7 +37,7 @@ var runbooks = map[string]string{
 	wire.ProblemSecretAccepted:    "operations/security.md#retire-the-secret",
 	wire.ProblemRotationPending:   "operations/security.md#replace-the-certificate-authority",
 	wire.ProblemLinkSlow:          "operations/slow.md#a-slow-link",
-	wire.ProblemNodeRoom:          "troubleshoot/problems.md#node_room",
+	wire.ProblemNodeSpace:         "troubleshoot/problems.md#node_room",
 	wire.ProblemClockSkew:         "troubleshoot/problems.md#clock_skew",
 	wire.ProblemDiskFailed:        "operations/disks.md#a-disk-fails",
 	wire.ProblemDiskStalled:       "operations/disks.md#a-disk-does-not-answer",

@@ -22,7 +22,7 @@ var causes = map[string][]string{
 	wire.ProblemNoLeader:          slices.Concat([]string{wire.ProblemMastersBehind}, masterAway),
 	wire.ProblemMasterDown:        nodeAway,
 	wire.ProblemMasterWaiting:     {wire.ProblemEncryptionLocked},
-	wire.ProblemMasterStopped:     {wire.ProblemNodeRoom},
+	wire.ProblemMasterStopped:     {wire.ProblemNodeSpace},
 	wire.ProblemMastersNoSpare:    masterAway,
 	wire.ProblemDiskFailed:        {wire.ProblemDiskSMART},
 	wire.ProblemDiskStalled:       {wire.ProblemDiskSMART},

@@ -20,11 +20,11 @@ func checkS3(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem, err
 	if r.S3, err = state.S3Gateways(ctx, c); err != nil {
 		return nil, err
 	}
-	return s3Risks(len(r.Buckets) > 0, r.Gateways, r.S3), nil
+	return s3Problems(len(r.Buckets) > 0, r.Gateways, r.S3), nil
 }
 
-// s3Risks returns the problems of S3. They are warnings, because no data is at risk.
-func s3Risks(hasBuckets bool, gateways []admin.GatewayInfo, reports map[string]state.S3Gateway) (out []wire.Problem) {
+// s3Problems returns the problems of S3. They are warnings, because no data is at risk.
+func s3Problems(hasBuckets bool, gateways []admin.GatewayInfo, reports map[string]state.S3Gateway) (out []wire.Problem) {
 	inService, started := 0, 0
 	for i := range gateways {
 		name := gateways[i].Name

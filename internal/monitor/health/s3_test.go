@@ -28,7 +28,7 @@ func TestS3ProblemsComeFromRunningGateways(t *testing.T) {
 		"out-of-date report": {true, silent, state.S3Gateway{Problem: "in use"}, nil},
 	} {
 		var got []string
-		for _, r := range s3Risks(c.hasBuckets, c.gateways, map[string]state.S3Gateway{"n1": c.report}) {
+		for _, r := range s3Problems(c.hasBuckets, c.gateways, map[string]state.S3Gateway{"n1": c.report}) {
 			got = append(got, r.Kind+" "+r.Subject)
 		}
 		if !slices.Equal(got, c.want) {

@@ -16,8 +16,8 @@ import (
 // stepsShown is the most alternatives that advice lists.
 const stepsShown = 3
 
-// gatewayRisks are what initiators lack. No data is at risk: these are warnings.
-func gatewayRisks(all []admin.GatewayInfo) (out []wire.Problem) {
+// gatewayProblems are what initiators lack. No data is at risk: these are warnings.
+func gatewayProblems(all []admin.GatewayInfo) (out []wire.Problem) {
 	var serve, steps []string
 	for i := range all {
 		switch o := &all[i]; o.State() {
@@ -47,8 +47,8 @@ func gatewayRisks(all []admin.GatewayInfo) (out []wire.Problem) {
 	return out
 }
 
-// addressRisks are what clients of floating addresses lack. No data is at risk: these are warnings.
-func addressRisks(v *address.View) (out []wire.Problem) {
+// addressProblems are what clients of floating addresses lack. No data is at risk: these are warnings.
+func addressProblems(v *address.View) (out []wire.Problem) {
 	var homeless []string
 	for _, a := range v.List {
 		if v.Owner(a.Net.Addr()) == "" {
@@ -73,8 +73,8 @@ func addressRisks(v *address.View) (out []wire.Problem) {
 	return out
 }
 
-// smbRisks are what clients of SMB lack. No data is at risk: these are warnings.
-func smbRisks(st *smb.Status) (out []wire.Problem) {
+// smbProblems are what clients of SMB lack. No data is at risk: these are warnings.
+func smbProblems(st *smb.Status) (out []wire.Problem) {
 	for _, o := range st.Gateways {
 		if o.Problem != "" {
 			out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemSMB, Subject: o.Name, Node: o.Name,
@@ -84,8 +84,8 @@ func smbRisks(st *smb.Status) (out []wire.Problem) {
 	return out
 }
 
-// scheduleRisks warn of snapshots that are not taken.
-func scheduleRisks(all []schedule.Info) (out []wire.Problem) {
+// scheduleProblems warn of snapshots that are not taken.
+func scheduleProblems(all []schedule.Info) (out []wire.Problem) {
 	for _, i := range all {
 		next := "the schedule retries automatically"
 		if i.State == "late" {
@@ -101,8 +101,8 @@ func scheduleRisks(all []schedule.Info) (out []wire.Problem) {
 	return out
 }
 
-// corruptScheduleRisks warn of the schedules whose records cannot be decoded.
-func corruptScheduleRisks(names []string) (out []wire.Problem) {
+// corruptScheduleProblems warn of the schedules whose records cannot be decoded.
+func corruptScheduleProblems(names []string) (out []wire.Problem) {
 	for _, name := range names {
 		name = ashlar.Printable(name)
 		out = append(out, wire.Problem{Severity: "warning", Kind: wire.ProblemSchedule, Subject: name,

@@ -27,7 +27,7 @@ func TestStatusWarnsOfGatewaysThatDoNotServe(t *testing.T) {
 		{[]admin.GatewayInfo{silent}, "gateway n3 does not respond, no gateway is in service: iSCSI targets and floating addresses are unreachable"},
 	} {
 		var got []string
-		for _, r := range gatewayRisks(c.all) {
+		for _, r := range gatewayProblems(c.all) {
 			if r.Severity != "warning" || r.Next == "" {
 				t.Errorf("%+v", r)
 			}

@@ -110,11 +110,11 @@ func checkSources(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Problem
 		}
 	}
 	reports, err := state.ReadUnresolved(ctx, c)
-	return sourceRisks(r, references, reports), err
+	return sourceProblems(r, references, reports), err
 }
 
-// sourceRisks returns one problem for each missing volume, directory, file or image.
-func sourceRisks(r *Report, references []reference, reports []state.Unresolved) (out []wire.Problem) {
+// sourceProblems returns one problem for each missing volume, directory, file or image.
+func sourceProblems(r *Report, references []reference, reports []state.Unresolved) (out []wire.Problem) {
 	volumes, unresolved := map[string]bool{}, map[string]bool{}
 	for _, v := range r.Volumes {
 		volumes[v.Name] = true

@@ -22,11 +22,11 @@ func checkUnserved(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Proble
 	if r.Gateways == nil || len(r.Gateways) > 0 {
 		return nil, nil
 	}
-	return unservedRisks(ctx, c)
+	return unservedProblems(ctx, c)
 }
 
-// unservedRisks returns the problem of a cluster that has no gateway, if it needs one.
-func unservedRisks(ctx context.Context, docs ashlar.DocumentReader) ([]wire.Problem, error) {
+// unservedProblems returns the problem of a cluster that has no gateway, if it needs one.
+func unservedProblems(ctx context.Context, docs ashlar.DocumentReader) ([]wire.Problem, error) {
 	var unserved []string
 	for _, s := range gatewayServices {
 		records, _, err := docs.Documents(ctx, s.prefix)

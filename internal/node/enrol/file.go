@@ -22,10 +22,10 @@ func Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*t
 
 // Open is the function [Open] on the machine m.
 func (m Machine) Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.KeyRing, error) {
-	ring := trust.NewKeyRing(secret, nil)
+	keyRing := trust.NewKeyRing(secret, nil)
 	s, err := m.readFile(file, cluster)
 	if errors.Is(err, fs.ErrNotExist) {
-		return ring, nil
+		return keyRing, nil
 	}
 	if mirror, merr := m.readFile(file+mirrorSuffix, cluster); merr == nil {
 		switch {
@@ -41,8 +41,8 @@ func (m Machine) Open(file string, cluster ashlar.ClusterID, name string, secret
 	if s.Credentials[0].Principal.Name != name { // a node that was renamed needs another
 		s.Credentials = nil
 	}
-	ring.Restore(s)
-	return ring, nil
+	keyRing.Restore(s)
+	return keyRing, nil
 }
 
 func (m Machine) readFile(file string, cluster ashlar.ClusterID) (*trust.Stored, error) {

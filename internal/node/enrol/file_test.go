@@ -26,7 +26,7 @@ func TestDamageToOneCopyOfTheFileLosesNoRevocation(t *testing.T) {
 	must(t, err)
 	key, err := trust.NewKeyPair()
 	must(t, err)
-	certificate, err := authority.Issue(&wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}, PublicKey: key.Public}, time.Now())
+	certificate, err := authority.Issue(&wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}, PublicKey: key.Public}, time.Now())
 	must(t, err)
 	c, err := trust.NewCredential(key, certificate, authority.Certificate())
 	must(t, err)
@@ -38,18 +38,18 @@ func TestDamageToOneCopyOfTheFileLosesNoRevocation(t *testing.T) {
 	for what, b := range map[string][]byte{"zeroed": make([]byte, len(stale)), "stale": stale, "truncated": truncated} {
 		for _, name := range []string{file, file + mirrorSuffix} {
 			must(t, errors.Join(Machine{}.save(file, &trust.Stored{Credentials: []*trust.Credential{c}, Trust: current}), os.WriteFile(name, b, 0o600)))
-			ring, err := Open(file, cluster, "n1", nil)
-			if err != nil || ring.Credential() == nil || !ring.Trust().SecretRetired {
+			keyRing, err := Open(file, cluster, "n1", nil)
+			if err != nil || keyRing.Credential() == nil || !keyRing.Trust().SecretRetired {
 				t.Fatalf("%s %s: the certificate or the revocation is lost: %v", name, what, err)
 			}
-			if must(t, NewRenewer(RenewerConfig{File: file, Ring: ring}).save()); (Machine{}).mirroredText(file) == nil {
+			if must(t, NewRenewer(RenewerConfig{File: file, KeyRing: keyRing}).save()); (Machine{}).mirroredText(file) == nil {
 				t.Errorf("%s %s: the file was not rewritten", name, what)
 			}
 		}
 	}
 
 	must(t, os.Remove(file))
-	if ring, err := Open(file, cluster, "n1", nil); err != nil || ring.Credential() != nil {
+	if keyRing, err := Open(file, cluster, "n1", nil); err != nil || keyRing.Credential() != nil {
 		t.Errorf("the mirror replaced a file that was removed: %v", err)
 	}
 }

@@ -31,11 +31,11 @@ const electionWait = 4 * time.Second
 // inviter makes tokens and takes them back. They are in its memory alone: so a first master has
 // them for the second, and no time of day ends them.
 type inviter struct {
-	node   *config.Serve
-	ring   *trust.KeyRing
-	leader Leader
-	conn   *admin.Conn
-	report func(context.Context, wire.Event)
+	node    *config.Serve
+	keyRing *trust.KeyRing
+	leader  Leader
+	conn    *admin.Conn
+	report  func(context.Context, wire.Event)
 	// refresh fetches the leader's trust settings.
 	refresh func(context.Context) (*wire.TrustUpdate, error)
 
@@ -75,7 +75,7 @@ type leaderView struct {
 // Invite makes a node's server handle wire.MakeToken and wire.Join. report adds to the event log. The renewer must not
 // be running yet.
 func Invite(s *rpc.Server, node *config.Serve, k *Renewer, conn *admin.Conn, report func(context.Context, wire.Event)) {
-	i := &inviter{node: node, ring: k.conf.Ring, leader: k.conf.Leader, conn: conn, report: report, tokens: map[wire.KeyID]*invitation{}}
+	i := &inviter{node: node, keyRing: k.conf.KeyRing, leader: k.conf.Leader, conn: conn, report: report, tokens: map[wire.KeyID]*invitation{}}
 	i.refresh, k.invited = func(ctx context.Context) (*wire.TrustUpdate, error) { return k.sync(ctx, 0) }, i.uncertified
 	s.Handle((*wire.MakeToken)(nil).Kind(), i.makeToken)
 	s.Handle((*wire.Join)(nil).Kind(), i.join)
@@ -105,8 +105,8 @@ func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, 
 	}
 	t := &wire.Token{Addr: i.node.Advertise}
 	_, _ = rand.Read(t.Secret[:]) // never fails
-	id, end := i.ring.Invite(t)
-	i.tokens[id] = &invitation{by: *r.Peer, authority: i.ring.Trust().Authority}
+	id, end := i.keyRing.Invite(t)
+	i.tokens[id] = &invitation{by: *r.Peer, authority: i.keyRing.Trust().Authority}
 	time.AfterFunc(valid, func() {
 		end()
 		i.mu.Lock()
@@ -138,7 +138,7 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 	out := &wire.Joined{Cluster: i.node.Cluster, Masters: config.MasterTexts(i.node.Masters)}
 	// A node without a certificate was asked for the token by somebody with the secret, and
 	// passes on no more than that. Any other may not have heard yet that they were shut out.
-	own := i.ring.Credential()
+	own := i.keyRing.Credential()
 	var view leaderView
 	if own != nil {
 		if view = i.catchUp(ctx); view.noLeader == nil {
@@ -156,7 +156,7 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 		return out, err
 	}
 	i.report(ctx, wire.Event{Kind: wire.EventKey, Subject: "token", What: fmt.Sprintf("used for node %s, ID %v", m.Name, r.Peer.Principal.ID), By: r.Peer.Actor()})
-	out.Secret = i.ring.Secret()
+	out.Secret = i.keyRing.Secret()
 	return out, nil
 }
 
@@ -171,9 +171,9 @@ func (i *inviter) giveBack(v *invitation, m *wire.Join) {
 
 // admit checks the creator of a token, and adds a certificate to out if the request has a key.
 func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *wire.Joined, view *leaderView) (err error) {
-	own, noLeader := i.ring.Credential(), view.noLeader
+	own, noLeader := i.keyRing.Credential(), view.noLeader
 	switch {
-	case !v.authorized(i.ring.Trust(), view.earlyTokens):
+	case !v.authorized(i.keyRing.Trust(), view.earlyTokens):
 		return ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Principal))
 	// Without a leader, this node may have missed a revocation. So it trusts only its own administrator.
 	case noLeader != nil && (own.Provisional() || v.by.Principal.ID != own.Principal.ID || v.by.Principal.Name != own.Principal.Name):
@@ -188,16 +188,16 @@ func (i *inviter) admit(ctx context.Context, v *invitation, m *wire.Join, out *w
 		return err
 	}
 	if noLeader != nil {
-		out.Certified.Trust = *i.ring.Trust()
+		out.Certified.Trust = *i.keyRing.Trust()
 		out.Certified.Certificate, out.Voucher, err = own.Vouch(m.Name, m.PublicKey)
 		return err
 	}
-	q := &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Principal.String()}
+	q := &wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Principal.String()}
 	if err := i.leader.Call(ctx, q, &out.Certified); err != nil {
 		return err
 	}
 	issuer := out.Certified.Trust.Authority
-	if out.Certified.Trust = *i.ring.Trust(); !bytes.Equal(issuer, out.Certified.Trust.Authority) {
+	if out.Certified.Trust = *i.keyRing.Trust(); !bytes.Equal(issuer, out.Certified.Trust.Authority) {
 		return ashlar.E("join", ashlar.Conflict, "", errors.New("the certificate authority was replaced at the same time; try again"))
 	}
 	return nil

@@ -82,7 +82,7 @@ func (j *Joiner) ask(ctx context.Context, m *wire.Join) (r wire.Joined, err erro
 func (j *Joiner) call(ctx context.Context, name string, request, reply wire.Message) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: name, Ring: trust.TokenKeyRing(j.token)}, j.machine.RPC)
+	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: name, KeyRing: trust.TokenKeyRing(j.token)}, j.machine.RPC)
 	defer c.Close()
 	return c.Call(ctx, j.token.Addr, request, reply)
 }

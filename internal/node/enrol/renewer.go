@@ -35,7 +35,7 @@ type RenewerConfig struct {
 	SecretFile string
 	// KeepSecret keeps the masters from retiring the secret automatically.
 	KeepSecret bool
-	Ring       *trust.KeyRing
+	KeyRing    *trust.KeyRing
 	Leader     Leader
 	// Hosts returns the names and addresses that the certificate is to have.
 	Hosts  func(context.Context) ([]string, error)
@@ -136,7 +136,7 @@ func (rn *Renewer) sync(ctx context.Context, version uint64) (*wire.TrustUpdate,
 	if err := rn.conf.Leader.Call(ctx, &q, u); err != nil {
 		return nil, err
 	}
-	rn.conf.Ring.Update(&u.Trust, u.Secret)
+	rn.conf.KeyRing.Update(&u.Trust, u.Secret)
 	rn.heard.Store(u)
 	rn.Look()
 	return u, nil
@@ -154,7 +154,7 @@ func (rn *Renewer) renew(ctx context.Context) error {
 		return err
 	}
 	for _, authority := range heard.Trust.Issuers() {
-		if c := rn.conf.Ring.CredentialOf(authority); c == nil || !c.Serves(time.Unix(0, heard.Now), hosts) {
+		if c := rn.conf.KeyRing.CredentialOf(authority); c == nil || !c.Serves(time.Unix(0, heard.Now), hosts) {
 			if err := rn.certify(ctx, authority, hosts); err != nil {
 				return err
 			}
@@ -168,7 +168,7 @@ func (rn *Renewer) renew(ctx context.Context) error {
 // before a rotation has no key that is valid afterwards.
 func (rn *Renewer) certify(ctx context.Context, authority []byte, hosts []string) (err error) {
 	key := rn.newKeys[string(authority)]
-	if c := rn.conf.Ring.CredentialOf(authority); c != nil {
+	if c := rn.conf.KeyRing.CredentialOf(authority); c != nil {
 		key = c.Key
 	} else if key == nil {
 		if key, err = trust.NewKeyPair(); err != nil {
@@ -185,15 +185,15 @@ func (rn *Renewer) certify(ctx context.Context, authority []byte, hosts []string
 		return err
 	}
 	delete(rn.newKeys, string(authority))
-	rn.conf.Ring.Update(&u.Trust, u.Secret) // so the file that has the certificate also has the secret of its CA
-	rn.conf.Ring.AddCredential(c)
+	rn.conf.KeyRing.Update(&u.Trust, u.Secret) // so the file that has the certificate also has the secret of its CA
+	rn.conf.KeyRing.AddCredential(c)
 	rn.conf.Logger.Info("the node received a new certificate", "key", c.Principal.ID.String())
 	return nil
 }
 
 // save writes the ring to the node's files, and then reports that to the leader.
 func (rn *Renewer) save() error {
-	s := rn.conf.Ring.Stored()
+	s := rn.conf.KeyRing.Stored()
 	if len(s.Credentials) == 0 {
 		return nil
 	}

@@ -40,7 +40,7 @@ func (l *leader) Call(ctx context.Context, req, reply wire.Message) (err error) 
 	u.Trust, u.Now = wire.Trust{Version: 1, Authority: l.authority.Certificate()}, time.Now().UnixNano()
 	if q, ok := req.(*wire.RenewCertificate); ok {
 		l.signed.Add(1)
-		u.Certificate, err = l.authority.Issue(&wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}, PublicKey: q.PublicKey, Hosts: q.Hosts}, time.Now())
+		u.Certificate, err = l.authority.Issue(&wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}, PublicKey: q.PublicKey, Hosts: q.Hosts}, time.Now())
 	}
 	return err
 }
@@ -52,9 +52,9 @@ func TestANodeThatRunsForYearsRenewsItsCertificateInTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, ring := &leader{authority: authority}, trust.NewKeyRing(nil, nil)
+		l, keyRing := &leader{authority: authority}, trust.NewKeyRing(nil, nil)
 		k := NewRenewer(RenewerConfig{
-			File: file, Ring: ring, Leader: l, Logger: slog.New(slog.DiscardHandler),
+			File: file, KeyRing: keyRing, Leader: l, Logger: slog.New(slog.DiscardHandler),
 			Hosts: func(context.Context) ([]string, error) { return []string{"n1"}, nil },
 		})
 		var running sync.WaitGroup
@@ -63,12 +63,12 @@ func TestANodeThatRunsForYearsRenewsItsCertificateInTime(t *testing.T) {
 		defer stop()
 		running.Go(func() { k.Run(ctx) })
 		synctest.Wait()
-		first := ring.Credential().Principal.ID
+		first := keyRing.Credential().Principal.ID
 		for days := range 3 * 365 {
 			l.away.Store(days >= 240 && days < 270) // when the first renewal is due
 			<-time.After(day)
 			synctest.Wait()
-			if left := time.Until(ring.Certificate().Leaf.NotAfter); left < 90*day {
+			if left := time.Until(keyRing.Certificate().Leaf.NotAfter); left < 90*day {
 				t.Fatalf("after %d days the certificate has %v left", days, left)
 			}
 		}
@@ -79,7 +79,7 @@ func TestANodeThatRunsForYearsRenewsItsCertificateInTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !saved.Certificate().Leaf.Equal(ring.Certificate().Leaf) || saved.Credential().Principal.ID != first {
+		if !saved.Certificate().Leaf.Equal(keyRing.Certificate().Leaf) || saved.Credential().Principal.ID != first {
 			t.Error("the file has not the last certificate, or that is of another key than what revokes the node")
 		}
 	})

@@ -17,11 +17,11 @@ import (
 const leaderWait = rpc.HandshakeTimeout / 2
 
 // ServePredecessors has a node's server give certificates to the imported keys of the cluster's predecessors.
-func ServePredecessors(s *rpc.Server, node *config.Serve, ring *trust.KeyRing, leader Leader, docs ashlar.DocumentReader) {
-	ring.AcceptPredecessors(func(authority wire.KeyID) ([]byte, error) {
+func ServePredecessors(s *rpc.Server, node *config.Serve, keyRing *trust.KeyRing, leader Leader, docs ashlar.DocumentReader) {
+	keyRing.AcceptPredecessors(func(authority wire.KeyID) ([]byte, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), leaderWait)
 		defer cancel()
-		return state.SuccessorKey(ctx, docs, ring.Secret(), authority)
+		return state.SuccessorKey(ctx, docs, keyRing.Secret(), authority)
 	})
 	s.Handle((*wire.Recertify)(nil).Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		ctx, cancel := context.WithTimeout(ctx, leaderWait)
@@ -46,7 +46,7 @@ func recertify(ctx context.Context, leader Leader, peer *wire.Principal, publicK
 		return nil, err
 	}
 	c := new(wire.Certified)
-	return c, leader.Call(ctx, &wire.Certify{Holder: h, PublicKey: publicKey}, c) // refuses a revoked key
+	return c, leader.Call(ctx, &wire.Certify{Principal: h, PublicKey: publicKey}, c) // refuses a revoked key
 }
 
 // IdentifyPredecessorKey returns the rights that this cluster has recorded for the client certificate of a
@@ -76,9 +76,9 @@ func importedKey(ctx context.Context, leader Leader, peer *wire.Principal) (wire
 	if err := leader.Call(ctx, &wire.ListKeys{After: peer.ID - 1}, &page); err != nil {
 		return wire.Principal{}, err
 	}
-	if len(page.Keys) == 0 || page.Keys[0].Holder.ID != peer.ID || page.Keys[0].Holder.Kind != wire.PrincipalKey {
+	if len(page.Keys) == 0 || page.Keys[0].Principal.ID != peer.ID || page.Keys[0].Principal.Kind != wire.PrincipalKey {
 		return wire.Principal{}, ashlar.E("", ashlar.Auth, "", fmt.Errorf("the cluster of key %s was restored without this key; "+
 			"finish the restore, or create a new key with `ashlar key create`", ashlar.Printable(peer.Name)))
 	}
-	return page.Keys[0].Holder, nil
+	return page.Keys[0].Principal, nil
 }

@@ -18,7 +18,7 @@ type keyList []wire.Key
 
 func (l keyList) Call(_ context.Context, req, reply wire.Message) error {
 	for _, k := range l {
-		if k.Holder.ID == req.(*wire.ListKeys).After+1 {
+		if k.Principal.ID == req.(*wire.ListKeys).After+1 {
 			reply.(*wire.Keys).Keys = []wire.Key{k}
 		}
 	}
@@ -34,12 +34,12 @@ func TestOnlyARecordedClientKeyOfAPredecessorIsIdentified(t *testing.T) {
 	imported, node, foreign := old.Key("web", wire.Rights{Admin: true}), old.Node("n1"), trusttest.New(t, nil).Key("web", wire.Rights{})
 	var keys keyList
 	for _, r := range []*trust.KeyRing{imported, node, foreign} {
-		keys = append(keys, wire.Key{Holder: wire.Principal{Kind: wire.PrincipalKey, ID: r.Credential().Principal.ID, Name: "web", Rights: wire.Rights{ReadOnly: true}}})
+		keys = append(keys, wire.Key{Principal: wire.Principal{Kind: wire.PrincipalKey, ID: r.Credential().Principal.ID, Name: "web", Rights: wire.Rights{ReadOnly: true}}})
 	}
 	identify := func(r *trust.KeyRing) (wire.Principal, error) {
 		return IdentifyPredecessorKey(r.Certificate().Certificate[0], secret, keys, docs)
 	}
-	if h, err := identify(imported); err != nil || h.ID != keys[0].Holder.ID || h.Admin || !h.ReadOnly {
+	if h, err := identify(imported); err != nil || h.ID != keys[0].Principal.ID || h.Admin || !h.ReadOnly {
 		t.Errorf("the imported key is %+v: %v", h, err)
 	}
 	for name, r := range map[string]*trust.KeyRing{"a node": node, "another CA's key": foreign, "an unrecorded key": old.Key("late", wire.Rights{})} {

@@ -43,11 +43,11 @@ func (d *Doctor) withConn(f func(*admin.Conn) error) error {
 	if d.client == nil {
 		return errors.New("this machine has no valid configuration")
 	}
-	ring, err := config.OpenRing(d.client.Secret, d.client.Key, d.client.File, d.client.NodeFile)
+	ring, err := config.OpenKeyRing(d.client.Secret, d.client.Key, d.client.File, d.client.NodeFile)
 	if err != nil {
 		return err
 	}
-	caller := adminconn.Caller{Cluster: d.client.Cluster, Masters: d.client.Masters, Secret: d.client.Secret, Ring: ring, Name: adminconn.DefaultName()}
+	caller := adminconn.Caller{Cluster: d.client.Cluster, Masters: d.client.Masters, Secret: d.client.Secret, KeyRing: ring, Name: adminconn.DefaultName()}
 	allowed := d.addresses()
 	client := caller.NewClient(nil, func(ctx context.Context, addr string) (net.Conn, error) {
 		if !slices.Contains(allowed, addr) {

@@ -20,9 +20,9 @@ type Result struct {
 	// Stale counts the bytes that may be outdated. They come from an out-of-sync disk or from a stale record, because
 	// no current replica was intact.
 	Stale uint64 `json:"stale_bytes"`
-	// Mended counts the bytes that were damaged in the best replica and intact in another.
-	Mended uint64 `json:"mended_bytes"`
-	Error  string `json:"error,omitempty"`
+	// Repaired counts the bytes that were damaged in the best replica and intact in another.
+	Repaired uint64 `json:"mended_bytes"`
+	Error    string `json:"error,omitempty"`
 	// There says that an earlier extraction finished it: this one wrote nothing.
 	There bool `json:"there,omitempty"`
 	// Owner says why owner or mode could not be set.
@@ -209,7 +209,7 @@ func (f *File) extractBlock(w *runs, p *Part, levels [][]source, b int, buf []by
 		c := from[i]
 		n := min(uint64(len(buf)), f.Size-at)
 		if i > 0 {
-			f.Result.Mended += n
+			f.Result.Repaired += n
 		}
 		if _, _, intact := c.Region(int(off / ashlar.RegionSize)); !c.replica.current || !intact {
 			f.Result.Stale += n

@@ -82,7 +82,7 @@ func TestFilesComeBackUnderTheirNamesByteForByte(t *testing.T) {
 	if !bytes.Equal(got, want) {
 		t.Errorf("%d bytes, want %d", len(got), len(want))
 	}
-	if f := files["main/dir/file"]; !f.Complete() || f.Result.Mended != 4096 || f.Absent != 2 {
+	if f := files["main/dir/file"]; !f.Complete() || f.Result.Repaired != 4096 || f.Absent != 2 {
 		t.Errorf("%+v %+v", f, f.Result)
 	}
 	for place, want := range map[string]string{

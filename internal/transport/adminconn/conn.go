@@ -37,7 +37,7 @@ type Route interface {
 // Options are the settings of a Conn.
 type Options struct {
 	Timeout time.Duration  // of one request to the leader; 0 is none
-	Ring    *trust.KeyRing // the caller's credentials; may be nil
+	KeyRing *trust.KeyRing // the caller's credentials; may be nil
 	Node    string         // host:port of the node on the caller's machine, or ""
 	Volume  string         // default volume of the caller's client file
 	Status  *report.Status // if set, Conn.Status returns it and does not ask the leader
@@ -114,7 +114,7 @@ func (c *Conn) Node() string { return c.opts.Node }
 // Secret returns the cluster's secret. A key that administers gets it from the masters. Any other
 // key gets nil.
 func (c *Conn) Secret(ctx context.Context) ([]byte, error) {
-	ring := c.opts.Ring
+	ring := c.opts.KeyRing
 	if ring == nil {
 		return nil, nil
 	}

@@ -40,7 +40,7 @@ func (c *Conn) PutDocuments(ctx context.Context, docs ...ashlar.Document) error 
 // WatchDocumentNames is like WatchDocuments, but also reports which documents have changed. The list
 // is empty after a long wait. Only an administrator gets the names.
 func (c *Conn) WatchDocumentNames(ctx context.Context, prefix string, revision uint64) (*wire.DocumentNames, error) {
-	if ring := c.opts.Ring; ring == nil || ring.Credential() == nil || ring.Credential().Principal.Administers() {
+	if ring := c.opts.KeyRing; ring == nil || ring.Credential() == nil || ring.Credential().Principal.Administers() {
 		r := new(wire.DocumentNames)
 		return r, c.route.Do(ctx, &wire.WatchDocumentNames{Prefix: prefix, Revision: revision}, r)
 	}

@@ -28,7 +28,7 @@ type Caller struct {
 	Cluster ashlar.ClusterID
 	Masters []string
 	Secret  []byte
-	Ring    *trust.KeyRing
+	KeyRing *trust.KeyRing
 	Name    string // of the session; HOST:PID by default
 	Command string // for the event log; the name of the program by default
 	// OnMasters receives the list of masters, as masterconn.Leader.NotifyMasters describes. It may be nil.
@@ -89,7 +89,7 @@ func do(ctx context.Context, r Route, req, reply wire.Message) error {
 // its network. Otherwise both are nil.
 func (c Caller) NewClient(clk clock.Clock, dial func(ctx context.Context, addr string) (net.Conn, error)) *rpc.Client {
 	return rpc.NewClient(rpc.Identity{
-		Cluster: c.Cluster, Role: wire.RoleClient, Name: c.Name, Incarnation: NewIncarnation(), Secret: c.Secret, Ring: c.Ring,
+		Cluster: c.Cluster, Role: wire.RoleClient, Name: c.Name, Incarnation: NewIncarnation(), Secret: c.Secret, KeyRing: c.KeyRing,
 		Command: wire.Clip(c.Command, wire.EventTextMax),
 	}, rpc.ClientOptions{Local: c.Local, Logger: c.Logger, Clock: clk, Dial: dial})
 }

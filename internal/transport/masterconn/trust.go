@@ -18,7 +18,7 @@ const trustRetryMax = 2 * time.Second
 // followTrust starts following the trust settings, once for each RPC client. It waits for the first update,
 // so that a short command also renews its certificate.
 func (l *Leader) followTrust(ctx context.Context) {
-	if c := l.rpc.Ring().Credential(); c == nil || c.Principal.Kind != wire.PrincipalKey {
+	if c := l.rpc.KeyRing().Credential(); c == nil || c.Principal.Kind != wire.PrincipalKey {
 		return
 	}
 	updated := make(chan struct{})
@@ -51,7 +51,7 @@ func (l *Leader) keepTrust(ctx context.Context, updated chan<- struct{}) {
 
 // syncTrust waits for trust settings of another version, applies them, and returns their version.
 func (l *Leader) syncTrust(ctx context.Context, version uint64) (uint64, error) {
-	ring := l.rpc.Ring()
+	ring := l.rpc.KeyRing()
 	var u wire.TrustUpdate
 	stored := ring.StoredAuthority()
 	if err := l.Call(ctx, &wire.SyncTrust{Version: version, Stored: stored}, &u); err != nil {

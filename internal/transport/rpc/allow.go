@@ -51,7 +51,7 @@ func (s *Server) vet(r *Request) error {
 // process that has shown a certificate too: they are being replaced.
 func (s *Server) Peers() []*Peer {
 	var peers []*Peer
-	certified := map[ashlar.Incarnation]bool{s.id.Incarnation: s.id.Ring.Credential() != nil} // it may have dialed itself before it served
+	certified := map[ashlar.Incarnation]bool{s.id.Incarnation: s.id.KeyRing.Credential() != nil} // it may have dialed itself before it served
 	for _, c := range s.standing() {
 		peers = append(peers, c.peer)
 		if c.peer.Principal.Kind != wire.PrincipalSecret && c.peer.Incarnation != 0 {
@@ -63,7 +63,7 @@ func (s *Server) Peers() []*Peer {
 
 // review holds a connection to what the key ring says now.
 func (c *ServerConn) review() {
-	if err := c.server.id.Ring.Admits(&c.peer.Principal, c.peer.Addr); err != nil {
+	if err := c.server.id.KeyRing.Admits(&c.peer.Principal, c.peer.Addr); err != nil {
 		c.close(err) // it is told why when it dials again
 	} else if c.link.privacy.untold() {
 		c.sayAlive()

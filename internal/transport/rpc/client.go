@@ -43,7 +43,7 @@ type Client struct {
 	// callPool is not global, because a call has a channel, which must stay in its synctest bubble.
 	callPool sync.Pool
 
-	life  sync.Mutex // a leaf: guards ended, and tasks against being added to at the end
+	endMu sync.Mutex // a leaf: guards ended, and tasks against being added to at the end
 	ended bool
 	tasks sync.WaitGroup
 
@@ -76,7 +76,7 @@ func NewClient(id Identity, o ClientOptions) *Client {
 	c.callPool.New = func() any { return &call{done: make(chan error, 1)} }
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.tasks.Go(c.watch)
-	if c.id.Ring.FollowsNode() {
+	if c.id.KeyRing.FollowsNode() {
 		go c.followNode()
 	}
 	return c
@@ -222,9 +222,9 @@ func (c *Client) Close() {
 	targets, locals := c.targets, c.locals
 	c.targets, c.locals = map[string]*target{}, map[localKey]*ServerConn{}
 	c.mu.Unlock()
-	c.life.Lock()
+	c.endMu.Lock()
 	c.ended = true
-	c.life.Unlock()
+	c.endMu.Unlock()
 	c.cancel()
 	for _, t := range targets {
 		for k := range classes {
@@ -241,8 +241,8 @@ func (c *Client) Close() {
 
 // begin counts a task, unless the client is closed.
 func (c *Client) begin() bool {
-	c.life.Lock()
-	defer c.life.Unlock()
+	c.endMu.Lock()
+	defer c.endMu.Unlock()
 	if !c.ended {
 		c.tasks.Add(1)
 	}
@@ -272,7 +272,7 @@ func (c *Client) watch() {
 	const every = time.Second
 	t := c.o.Clock.NewTicker(every)
 	defer t.Stop()
-	changed, stop := changes(c.id.Ring)
+	changed, stop := changes(c.id.KeyRing)
 	defer stop()
 	for {
 		tick := false

@@ -84,7 +84,7 @@ func (c *clientConn) close(err error) { c.closeIf(err, func() bool { return true
 
 // review closes the connection if the key ring does not admit its server any more.
 func (c *clientConn) review() {
-	if err := admits(c.client.id.Ring, c.peer); err != nil {
+	if err := admits(c.client.id.KeyRing, c.peer); err != nil {
 		c.close(err)
 	}
 }

@@ -32,7 +32,7 @@ func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, e
 		id := c.identity()
 		conn, err := c.dialAs(ctx, id, addr, k)
 		// A new cluster can issue its certificates and retire its secret within one handshake.
-		if kindOf(err) == ashlar.Auth && len(id.Ring.Secret()) > 0 && (id.Ring.Credential() != nil || id.Ring.FollowsNode()) {
+		if kindOf(err) == ashlar.Auth && len(id.KeyRing.Secret()) > 0 && (id.KeyRing.Credential() != nil || id.KeyRing.FollowsNode()) {
 			conn, err = c.dialAs(ctx, id, addr, k)
 		}
 		if c.bind(id.Cluster, err == nil) {
@@ -45,7 +45,7 @@ func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, e
 }
 
 func (c *Client) dialAs(ctx context.Context, id Identity, addr string, k class) (*clientConn, error) {
-	credential := id.Ring.Credential()
+	credential := id.KeyRing.Credential()
 	l, peer, err := c.shake(ctx, addr, func(l *link) (*Peer, error) { return connect(l, &id, k) })
 	switch {
 	case err == nil:

@@ -53,11 +53,11 @@ func distrusted(err error) bool {
 
 // connect does the connecting side's handshake.
 func connect(l *link, id *Identity, k class) (*Peer, error) {
-	t, h, err := l.startTLS(id.Ring.Client)
+	t, h, err := l.startTLS(id.KeyRing.Client)
 	if err != nil {
 		return nil, err
 	}
-	if err := admits(id.Ring, &Peer{Principal: h}); err != nil {
+	if err := admits(id.KeyRing, &Peer{Principal: h}); err != nil {
 		return nil, refuse(l, err)
 	}
 	greeting := wire.Greeting{Hello: id.hello(), Command: truncate(id.Command, wire.CommandLineMax), Records: k.bulk()}
@@ -75,7 +75,7 @@ func connect(l *link, id *Identity, k class) (*Peer, error) {
 	}
 	var p *privacy
 	if greeting.Records {
-		p = &privacy{ring: id.Ring, always: id.encrypts(), node: id.Role == wire.RoleNode}
+		p = &privacy{keyRing: id.KeyRing, always: id.encrypts(), node: id.Role == wire.RoleNode}
 		p.asked.Store(welcome.Encrypt)
 	}
 	return l.server(&welcome.Reply, h), l.establish(t, p, true)
@@ -98,7 +98,7 @@ func accept(l *link, id *Identity, enter func(*Peer) error) (*Peer, *wire.DeathN
 		}
 		return nil, notice, nil
 	}
-	t, h, err := l.startTLS(id.Ring.Server)
+	t, h, err := l.startTLS(id.KeyRing.Server)
 	if distrusted(err) {
 		return nil, nil, denied("the client has neither this cluster's secret nor a key or join token that the server knows")
 	} else if err != nil {
@@ -127,7 +127,7 @@ func welcome(l *link, id *Identity, t *tls.Conn, h wire.Principal, enter func(*P
 	}
 	var p *privacy
 	if greeting.Records {
-		p = &privacy{ring: id.Ring, always: h.Encrypt, node: true}
+		p = &privacy{keyRing: id.KeyRing, always: h.Encrypt, node: true}
 	}
 	if err := sendHandshake(l, nil, &wire.Welcome{Reply: *reply, Encrypt: p != nil && p.tell()}); err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func (l *link) client(id *Identity, hello *wire.Hello, h wire.Principal) (*Peer,
 		Cluster: hello.Cluster, History: hello.History, Role: hello.Role, Node: hello.Node, Name: hello.Name,
 		Incarnation: hello.Incarnation, Version: version, Build: wire.BuildOf(hello.Features), Addr: l.conn.RemoteAddr().String(), Principal: h,
 	}
-	if err := id.Ring.Admits(&h, p.Addr); err != nil {
+	if err := id.KeyRing.Admits(&h, p.Addr); err != nil {
 		return nil, nil, err
 	}
 	if p.Role == wire.RoleNode && h.Kind != wire.PrincipalSecret && (h.Kind != wire.PrincipalNode || h.Name != p.Name) {

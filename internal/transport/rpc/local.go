@@ -86,7 +86,7 @@ func (c *Client) local(ctx context.Context, addr string, s *Server, k class) (*S
 	c.mu.Unlock()
 	id := &c.id
 	principal := wire.Principal{Kind: wire.PrincipalNode, Name: s.id.Name} // whose process this is
-	if have := id.Ring.Credential(); have != nil {
+	if have := id.KeyRing.Credential(); have != nil {
 		principal = have.Principal
 	}
 	sc := newServerConn(s, &Peer{

@@ -75,16 +75,16 @@ func must[T any](v T, err error) T {
 
 // privacy decides whether the payloads of a link are encrypted: if either side wants it.
 type privacy struct {
-	ring   *trust.KeyRing
-	always bool        // the key of one side says so
-	node   bool        // this side is a node, which learns the cluster's setting
-	asked  atomic.Bool // by the last that was heard of the other side
-	said   atomic.Bool // the last that the other side was told
+	keyRing *trust.KeyRing
+	always  bool        // the key of one side says so
+	node    bool        // this side is a node, which learns the cluster's setting
+	asked   atomic.Bool // by the last that was heard of the other side
+	said    atomic.Bool // the last that the other side was told
 }
 
 // wanted tells whether this side does. A node encrypts until the masters have told it not to.
 // A client follows the server, which states its choice before the first request.
-func (p *privacy) wanted() bool { return p.always || p.node && !p.ring.AllowsClearData() }
+func (p *privacy) wanted() bool { return p.always || p.node && !p.keyRing.AllowsClearData() }
 
 // tell is wanted for who passes it on.
 func (p *privacy) tell() bool {

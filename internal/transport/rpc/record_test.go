@@ -17,7 +17,7 @@ import (
 func records(r io.Reader, encrypt bool) *link {
 	l := newLink(feed{r: r})
 	secret := make([]byte, 32)
-	l.useRecords(secret, secret, &privacy{ring: trust.NewKeyRing(nil, nil), always: encrypt})
+	l.useRecords(secret, secret, &privacy{keyRing: trust.NewKeyRing(nil, nil), always: encrypt})
 	return l
 }
 

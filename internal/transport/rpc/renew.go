@@ -53,7 +53,7 @@ func (c *clientConn) outdated() bool {
 	if _, ok := c.link.out.(*tlsStream); ok && max(c.link.received.Load(), c.w.wrote.Load()) > tlsBytesMax {
 		return true
 	}
-	own := c.client.id.Ring.Credential()
+	own := c.client.id.KeyRing.Credential()
 	if own == nil || c.peer.Principal.Kind != wire.PrincipalSecret && own.Of(c.peer.Principal.Authority) {
 		return false
 	}
@@ -64,12 +64,12 @@ func (c *clientConn) outdated() bool {
 // can block it, so Close does not wait for it.
 func (c *Client) followNode() {
 	for clock.Sleep(c.ctx, c.o.Clock, reloadEvery) {
-		c.id.Ring.Reload()
+		c.id.KeyRing.Reload()
 	}
 }
 
-// Ring returns the client's credentials.
-func (c *Client) Ring() *trust.KeyRing { return c.id.Ring }
+// KeyRing returns the client's credentials.
+func (c *Client) KeyRing() *trust.KeyRing { return c.id.KeyRing }
 
 // GoOnce runs f in the background until the client is closed. It does nothing if it was called before.
 func (c *Client) GoOnce(f func(context.Context)) (started bool) {

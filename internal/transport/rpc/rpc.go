@@ -107,7 +107,7 @@ type Identity struct {
 	Name        string
 	Incarnation ashlar.Incarnation
 	Secret      []byte
-	Ring        *trust.KeyRing // nil for one of Secret alone
+	KeyRing     *trust.KeyRing // nil for one of Secret alone
 	Command     string         // what the process was started for, for the event log
 	Build       *wire.Build    // nil for the running binary. Tests set it
 }
@@ -121,15 +121,15 @@ func (id *Identity) build() wire.Build {
 
 // withKeyRing returns an identity that has a key ring.
 func (id Identity) withKeyRing() Identity {
-	if id.Ring == nil {
-		id.Ring = trust.NewKeyRing(id.Secret, nil)
+	if id.KeyRing == nil {
+		id.KeyRing = trust.NewKeyRing(id.Secret, nil)
 	}
 	return id
 }
 
 // encrypts tells whether the process has a key whose data is always encrypted.
 func (id *Identity) encrypts() bool {
-	c := id.Ring.Credential()
+	c := id.KeyRing.Credential()
 	return c != nil && c.Principal.Encrypt
 }
 

@@ -109,7 +109,7 @@ func NewServer(id Identity, o ServerOptions) *Server {
 	s.log = socket.NewLog(o.Logger)
 	s.acceptor = socket.NewAcceptor(o.ConnectionsMax, o.HalfOpenMax, s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.unwatch = s.id.Ring.OnChange(func() {
+	s.unwatch = s.id.KeyRing.OnChange(func() {
 		for _, c := range s.standing() {
 			c.review()
 		}

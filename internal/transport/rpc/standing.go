@@ -33,7 +33,7 @@ func (c *Client) Stand(ctx context.Context, addr string, request wire.Message) (
 	}
 	giveUp(conn.conn)
 	s := &Standing{conn: conn, ended: make(chan struct{})}
-	stop := c.id.Ring.OnChange(conn.review)
+	stop := c.id.KeyRing.OnChange(conn.review)
 	conn.review()
 	go conn.w.run()
 	go func() {

@@ -44,7 +44,7 @@ func (c *Client) bind(cluster ashlar.ClusterID, connected bool) bool {
 func (c *Client) MayFollowSuccessor() bool {
 	c.binding.mu.Lock()
 	defer c.binding.mu.Unlock()
-	key := c.id.Ring.Credential()
+	key := c.id.KeyRing.Credential()
 	return !c.binding.connected && c.binding.successor.IsZero() && len(c.id.Secret) == 0 && key != nil && key.Principal.Kind == wire.PrincipalKey
 }
 
@@ -55,7 +55,7 @@ func (c *Client) FollowSuccessor(ctx context.Context, addrs []string, refusal er
 	if !errors.Is(refusal, ashlar.WrongCluster) && !errors.Is(refusal, trust.ErrOtherCluster) {
 		return refusal
 	}
-	key := c.id.Ring.Credential()
+	key := c.id.KeyRing.Credential()
 	reply, err := c.recertify(ctx, key, addrs)
 	if reply != nil {
 		key, err = trust.NewCredential(key.Key, reply.Certificate, reply.Authority)
@@ -68,7 +68,7 @@ func (c *Client) FollowSuccessor(ctx context.Context, addrs []string, refusal er
 		return cmp.Or(err, refusal)
 	default:
 		c.binding.successor = reply.Cluster
-		c.id.Ring.SetCredential(key)
+		c.id.KeyRing.SetCredential(key)
 		c.o.Logger.Info("the key's cluster was restored into a new cluster; using the new cluster", "cluster", reply.Cluster.String())
 	}
 	c.binding.mu.Unlock()
@@ -85,7 +85,7 @@ func (c *Client) recertify(ctx context.Context, key *trust.Credential, addrs []s
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout+HandshakeTimeout)
 	defer cancel()
 	id := c.id
-	id.Cluster, id.Ring = ashlar.ClusterID{}, key.SuccessorKeyRing()
+	id.Cluster, id.KeyRing = ashlar.ClusterID{}, key.SuccessorKeyRing()
 	asker := NewClient(id, c.o)
 	defer asker.Close()
 	type result struct {

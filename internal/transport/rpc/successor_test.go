@@ -25,10 +25,10 @@ func successorKeyOf(t *testing.T, s *site) []byte {
 func newSuccessor(t *testing.T, key []byte) (s *site) {
 	s = newSite(t, ServerOptions{}, func(srv *Server) {
 		srv.id.Cluster = ashlar.ClusterID{2}
-		srv.id.Ring.AcceptPredecessors(func(wire.KeyID) ([]byte, error) { return key, nil })
+		srv.id.KeyRing.AcceptPredecessors(func(wire.KeyID) ([]byte, error) { return key, nil })
 		srv.Handle(kind[*wire.Recertify](), func(_ context.Context, r *Request) (wire.Message, error) {
 			h := wire.Principal{Kind: wire.PrincipalKey, Name: r.Peer.Principal.Name, Rights: wire.Rights{ReadOnly: true}}
-			der, err := s.Authority().Issue(&wire.Certify{Holder: h, PublicKey: r.Msg.(*wire.Recertify).PublicKey}, time.Now())
+			der, err := s.Authority().Issue(&wire.Certify{Principal: h, PublicKey: r.Msg.(*wire.Recertify).PublicKey}, time.Now())
 			return &wire.Recertified{Cluster: srv.id.Cluster, Certificate: der, Authority: s.Authority().Certificate()}, err
 		})
 	})
@@ -53,8 +53,8 @@ func TestOnlyAClientThatHasNeverConnectedFollowsASuccessor(t *testing.T) { // I-
 		fresh, running := holding(old.Key("fresh", wire.Rights{})), holding(old.Key("running", wire.Rights{}))
 		fresh.Cluster, running.Cluster = cluster, cluster
 		c := old.client(fresh)
-		if err := follow(c, restored); err != nil || !fresh.Ring.Credential().Principal.ReadOnly {
-			t.Errorf("a new client: %v, rights %+v", err, fresh.Ring.Credential().Principal.Rights)
+		if err := follow(c, restored); err != nil || !fresh.KeyRing.Credential().Principal.ReadOnly {
+			t.Errorf("a new client: %v, rights %+v", err, fresh.KeyRing.Credential().Principal.Rights)
 		}
 		if err := old.call(c, &wire.GetAttr{}); err == nil || c.MayFollowSuccessor() {
 			t.Error("a client of the successor can change its cluster again")

@@ -31,7 +31,7 @@ type site struct {
 func newSite(t *testing.T, o ServerOptions, prepare ...func(*Server)) *site {
 	s := &site{t: t, Cluster: trusttest.New(t, testID.Secret), fixture: &fixture{gate: make(chan struct{})}}
 	id := testID
-	id.Ring = s.Node(id.Name)
+	id.KeyRing = s.Node(id.Name)
 	s.srv = NewServer(id, o)
 	s.handle()
 	s.srv.Handle(kind[*wire.Join](), func(context.Context, *Request) (wire.Message, error) { return nil, nil })
@@ -53,7 +53,7 @@ func newSite(t *testing.T, o ServerOptions, prepare ...func(*Server)) *site {
 }
 
 func holding(r *trust.KeyRing) Identity {
-	return Identity{Role: wire.RoleClient, Ring: r, Incarnation: 1}
+	return Identity{Role: wire.RoleClient, KeyRing: r, Incarnation: 1}
 }
 
 func (s *site) client(id Identity) *Client {
@@ -100,12 +100,12 @@ func (c tapped) Write(p []byte) (int, error) {
 
 func TestWhoMayBeWhoAndAskForWhat(t *testing.T) {
 	s := newSite(t, ServerOptions{})
-	node := func(r *trust.KeyRing) Identity { return Identity{Role: wire.RoleNode, Name: "a", Ring: r} }
+	node := func(r *trust.KeyRing) Identity { return Identity{Role: wire.RoleNode, Name: "a", KeyRing: r} }
 	from := func(p string) Identity {
 		return holding(s.Key("k", wire.Rights{From: []netip.Prefix{netip.MustParsePrefix(p)}}))
 	}
 	key, admin, token := s.Key("a", wire.Rights{}), s.Key("a", wire.Rights{Admin: true}), new(wire.Token)
-	s.srv.id.Ring.Invite(token)
+	s.srv.id.KeyRing.Invite(token)
 	open, vetted, other := &wire.GetAttr{}, &wire.GetAttr{Inode: 1}, &wire.Raft{}
 	for name, c := range map[string]struct {
 		id   Identity
@@ -141,7 +141,7 @@ func TestWhoMayBeWhoAndAskForWhat(t *testing.T) {
 
 func TestWhatIsWithdrawnEndsItsConnections(t *testing.T) {
 	for name, c := range map[string]struct {
-		ring     func(*site) *trust.KeyRing
+		keyRing  func(*site) *trust.KeyRing
 		withdraw func(*site, *trust.KeyRing)
 		want     ashlar.Kind
 	}{
@@ -152,15 +152,15 @@ func TestWhatIsWithdrawnEndsItsConnections(t *testing.T) {
 		},
 		"node n was revoked": {
 			func(s *site) *trust.KeyRing { return s.Node("a") },
-			func(s *site, _ *trust.KeyRing) { s.Revoke(s.srv.id.Ring) }, ashlar.Unreachable,
+			func(s *site, _ *trust.KeyRing) { s.Revoke(s.srv.id.KeyRing) }, ashlar.Unreachable,
 		},
 	} {
 		s := newSite(t, ServerOptions{})
-		ring := c.ring(s)
-		cli, done := s.client(holding(ring)), make(chan error)
+		keyRing := c.keyRing(s)
+		cli, done := s.client(holding(keyRing)), make(chan error)
 		go func() { done <- s.call(cli, new(wire.Sync)) }()
 		waitFor(t, func() bool { return s.runs.Load() == 1 })
-		c.withdraw(s, ring)
+		c.withdraw(s, keyRing)
 		if err := <-done; err == nil {
 			t.Errorf("%s: answered", name)
 		}
@@ -175,14 +175,14 @@ func (s *site) retire() { s.Change(func(t *wire.Trust) { t.SecretRetired = true 
 func TestARevocationEndsAStandingConnection(t *testing.T) {
 	for _, ofServer := range []bool{false, true} {
 		s := newSite(t, ServerOptions{})
-		ring := s.Node("a")
-		cli := NewClient(holding(ring), ClientOptions{})
+		keyRing := s.Node("a")
+		cli := NewClient(holding(keyRing), ClientOptions{})
 		defer cli.Close()
 		w := must(cli.Stand(t.Context(), s.addr, new(wire.GetAttr)))
 		if ofServer {
-			ring = s.srv.id.Ring
+			keyRing = s.srv.id.KeyRing
 		}
-		s.Revoke(ring)
+		s.Revoke(keyRing)
 		<-w.Ended()
 		waitFor(t, func() bool { return len(s.srv.standing()) == 0 })
 	}
@@ -196,7 +196,7 @@ func TestACertificateTakesThePlaceOfTheSecretUnnoticed(t *testing.T) {
 	go func() { done <- s.call(cli, new(wire.Sync)) }()
 	waitFor(t, func() bool { return s.runs.Load() == 1 })
 	old := s.srv.standing()[0]
-	id.Ring.SetCredential(s.Node("a").Credential())
+	id.KeyRing.SetCredential(s.Node("a").Credential())
 	waitFor(t, func() bool { p := s.srv.Peers()[0]; return p.Principal.Name == "a" && p.Command == "mount" })
 	close(s.gate)
 	if err := <-done; err != nil {
@@ -232,7 +232,7 @@ func TestPayloadsAreEncryptedIfEitherSideWantsIt(t *testing.T) {
 	check("a key that encrypts", s.client(holding(s.Key("k", wire.Rights{Encrypt: true}))), false)
 	ahead := s.Node("a")
 	ahead.SetTrust(&wire.Trust{Version: 9, EncryptData: true})
-	node := func(r *trust.KeyRing) *Client { return s.client(Identity{Role: wire.RoleNode, Name: "a", Ring: r}) }
+	node := func(r *trust.KeyRing) *Client { return s.client(Identity{Role: wire.RoleNode, Name: "a", KeyRing: r}) }
 	check("a node that has heard it first", node(ahead), false)
 	restarted := s.Node("a")
 	restarted.Restore(restarted.Stored())
@@ -309,12 +309,12 @@ func TestAClientDoesNotFallBackFromTLS(t *testing.T) {
 
 func TestANodeConnectsIfTheSecretIsRetiredDuringItsHandshake(t *testing.T) {
 	s := newSite(t, ServerOptions{})
-	ring, certificate := trust.NewKeyRing(testID.Secret, nil), s.Credential(wire.Principal{Kind: wire.PrincipalNode, Name: "a"})
+	keyRing, certificate := trust.NewKeyRing(testID.Secret, nil), s.Credential(wire.Principal{Kind: wire.PrincipalNode, Name: "a"})
 	afterHello := func(hello []byte) []byte {
-		ring.SetCredential(certificate)
+		keyRing.SetCredential(certificate)
 		s.Change(func(t *wire.Trust) { t.SecretRetired = true })
 		return hello
 	}
 	s.meddle.Store(&afterHello)
-	s.must(s.client(Identity{Role: wire.RoleNode, Name: "a", Ring: ring}), &wire.GetAttr{})
+	s.must(s.client(Identity{Role: wire.RoleNode, Name: "a", KeyRing: keyRing}), &wire.GetAttr{})
 }

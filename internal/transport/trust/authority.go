@@ -151,12 +151,12 @@ func parsePublicKey(der []byte) (*ecdsa.PublicKey, error) {
 
 // Issue signs the certificate that is asked for, and returns it as DER.
 func (a *Authority) Issue(m *wire.Certify, now time.Time) ([]byte, error) {
-	invalid := func(err error) error { return ashlar.E("certify", ashlar.Invalid, m.Holder.String(), err) }
+	invalid := func(err error) error { return ashlar.E("certify", ashlar.Invalid, m.Principal.String(), err) }
 	public, err := parsePublicKey(m.PublicKey)
 	if err != nil {
 		return nil, invalid(err)
 	}
-	h := m.Holder
+	h := m.Principal
 	h.ID = IDOf(m.PublicKey)
 	template, err := templateFor(h)
 	if err != nil {

@@ -128,7 +128,7 @@ func TestDatesAreForOthers(t *testing.T) {
 	a, hosts := must(trust.NewAuthority(ashlar.ClusterID{1})), []string{"nas.example", "192.0.2.1"}
 	issue := func(at time.Time) *trust.Credential {
 		key := must(trust.NewKeyPair())
-		q := &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n"}, PublicKey: key.Public, Hosts: hosts}
+		q := &wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalNode, Name: "n"}, PublicKey: key.Public, Hosts: hosts}
 		return must(trust.NewCredential(key, must(a.Issue(q, at)), a.Certificate()))
 	}
 	now := time.Now()

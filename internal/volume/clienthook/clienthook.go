@@ -16,9 +16,9 @@ import (
 
 // Settings is the unexported part of a client.Config. Every field is optional.
 type Settings struct {
-	Local *rpc.Local     // the servers in this process, which the client calls without a socket
-	Ring  *trust.KeyRing // replaces Key and NodeFile inside a node
-	Clock clock.Clock    // replaces the system clock
+	Local   *rpc.Local     // the servers in this process, which the client calls without a socket
+	KeyRing *trust.KeyRing // replaces Key and NodeFile inside a node
+	Clock   clock.Clock    // replaces the system clock
 }
 
 // The hooks. This package cannot name the types of package client, so conf is a *client.Config, and c is

@@ -35,7 +35,7 @@ func (fs *FS) useIn(ctx context.Context, i *inode, a metacache.Demand) (t *term,
 		end, err = i.use(ctx, a)
 		if a := masterconn.ActingIn(ctx); err == nil && a != nil && a.Gateway != fs.o.Meta.Session() {
 			end()
-			return nil, nil, metacache.ErrSessionExpired // the tenant may have gone on elsewhere
+			return nil, nil, metacache.ErrSessionExpired // the NFS client may have moved to another gateway
 		}
 		if err != nil || fs.term.Load() == t {
 			return t, end, err

@@ -157,7 +157,7 @@ func TestAdviceForImpairedNodesLeadsToAHealthyCluster(t *testing.T) {
 	d.step("a data directory fills up", func() {
 		m := d.followers()[0]
 		m.Inject("disk " + dataDir + " free 10MiB")
-		d.Problem(wire.ProblemNodeRoom, m.Name+" .*\nfree some space")
+		d.Problem(wire.ProblemNodeSpace, m.Name+" .*\nfree some space")
 		m.Inject("disk " + dataDir + "/master full")
 		d.rewrite()
 		d.Problem(wire.ProblemMasterStopped, m.Name+" .*\nthe master retries automatically")

@@ -32,7 +32,7 @@ func (c *cluster) sender(file string) *sender {
 	ring, err := trust.OpenKeyRing(conf.Secret, conf.Key, nil, "")
 	c.check(err)
 	s := &sender{c: c}
-	s.rpc = rpc.NewClient(rpc.Identity{Cluster: conf.Cluster, Role: wire.RoleClient, Name: "sender", Incarnation: 1, Secret: conf.Secret, Ring: ring}, rpc.ClientOptions{})
+	s.rpc = rpc.NewClient(rpc.Identity{Cluster: conf.Cluster, Role: wire.RoleClient, Name: "sender", Incarnation: 1, Secret: conf.Secret, KeyRing: ring}, rpc.ClientOptions{})
 	s.Conn, err = masterconn.Dial(c.Context(), masterconn.Config{RPC: s.rpc, Masters: conf.Masters})
 	c.check(err)
 	s.rpc.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {

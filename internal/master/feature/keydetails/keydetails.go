@@ -21,11 +21,11 @@ import (
 
 // Tracker serves the details of keys during one term.
 type Tracker struct {
-	l     leader.Leader
-	term  *leader.Term
-	ring  *trust.KeyRing
-	peers func() []*rpc.Peer
-	uses  uses
+	l       leader.Leader
+	term    *leader.Term
+	keyRing *trust.KeyRing
+	peers   func() []*rpc.Peer
+	uses    uses
 
 	// nextExpiry is a time before which no valid key expires. It is 0 if the store must be read.
 	nextExpiry atomic.Int64
@@ -34,8 +34,8 @@ type Tracker struct {
 }
 
 // New returns the Tracker of a term. peers lists the connections to this node.
-func New(l leader.Leader, ring *trust.KeyRing, peers func() []*rpc.Peer) *Tracker {
-	return &Tracker{l: l, term: l.Term(), ring: ring, peers: peers}
+func New(l leader.Leader, keyRing *trust.KeyRing, peers func() []*rpc.Peer) *Tracker {
+	return &Tracker{l: l, term: l.Term(), keyRing: keyRing, peers: peers}
 }
 
 // Feature declares the operations and the tasks.

@@ -46,7 +46,7 @@ func TestAKeyIsRevokedAtItsLatestExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &countingLeader{Leader: leadertest.New(t)}
 		l.MustChange(func(tx meta.Tx) error {
-			_, err := authority.Add(tx, &wire.Key{Holder: wire.Principal{Kind: wire.PrincipalKey, ID: 7, Name: "web"}})
+			_, err := authority.Add(tx, &wire.Key{Principal: wire.Principal{Kind: wire.PrincipalKey, ID: 7, Name: "web"}})
 			return err
 		})
 		tracker := newTracker(l)

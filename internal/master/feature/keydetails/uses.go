@@ -70,7 +70,7 @@ func (t *Tracker) RecordUse(h *wire.Principal) {
 
 // recordConnections counts an open connection as a use. The leader's node needs no connection.
 func (t *Tracker) recordConnections() {
-	if own := t.ring.Credential(); own != nil {
+	if own := t.keyRing.Credential(); own != nil {
 		t.RecordUse(&own.Principal)
 	}
 	for _, p := range t.peers() {

@@ -26,11 +26,11 @@ import (
 
 // Manager runs the certificate authority (CA) during one term.
 type Manager struct {
-	l     leader.Leader
-	term  *leader.Term
-	ring  *trust.KeyRing
-	peers func() []*rpc.Peer
-	nodes func(meta.Tx) ([]string, error)
+	l       leader.Leader
+	term    *leader.Term
+	keyRing *trust.KeyRing
+	peers   func() []*rpc.Peer
+	nodes   func(meta.Tx) ([]string, error)
 
 	trusted    atomic.Pointer[trusted]
 	listedKeys sync.Map    // the IDs of the keys that Admit has accepted
@@ -40,8 +40,8 @@ type Manager struct {
 }
 
 // New returns the Manager of a term. peers lists the connections to this node, and nodes the names of all nodes.
-func New(l leader.Leader, ring *trust.KeyRing, peers func() []*rpc.Peer, nodes func(meta.Tx) ([]string, error)) *Manager {
-	return &Manager{l: l, term: l.Term(), ring: ring, peers: peers, nodes: nodes, reports: reports{byNode: map[string]report{}}}
+func New(l leader.Leader, keyRing *trust.KeyRing, peers func() []*rpc.Peer, nodes func(meta.Tx) ([]string, error)) *Manager {
+	return &Manager{l: l, term: l.Term(), keyRing: keyRing, peers: peers, nodes: nodes, reports: reports{byNode: map[string]report{}}}
 }
 
 // Feature declares the operations on keys and trust settings.
@@ -119,10 +119,10 @@ func (f *Manager) Load(tx meta.Tx) error {
 		return err
 	}
 	if s.Version != 0 {
-		if err := t.open(s, f.ring.Secret()); err != nil {
+		if err := t.open(s, f.keyRing.Secret()); err != nil {
 			return err
 		}
-		f.ring.Update(&t.trust, t.authority.Secrets(f.ring.Secret()))
+		f.keyRing.Update(&t.trust, t.authority.Secrets(f.keyRing.Secret()))
 	}
 	f.term.Wakeups.Failure.Notify() // sessions of a key that was revoked are lost at once
 	f.trusted.Store(t)
@@ -155,7 +155,7 @@ func (t *trusted) nodesAmong(tx meta.Tx, revoked []wire.KeyID) (nodes []wire.Key
 			}
 			// S3 keys have no record, but a restore can also lose the record of a node.
 			_, restored := tx.Get(key.Restore())
-			isNode = k == nil && restored || k != nil && k.Holder.Kind == wire.PrincipalNode
+			isNode = k == nil && restored || k != nil && k.Principal.Kind == wire.PrincipalNode
 		}
 		if isNode {
 			nodes = append(nodes, id)
@@ -189,7 +189,7 @@ func (f *Manager) ensureAuthority(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	encrypted, err := a.EncryptKey(f.ring.Secret())
+	encrypted, err := a.EncryptKey(f.keyRing.Secret())
 	if err != nil {
 		return err
 	}
@@ -261,7 +261,7 @@ func admits(tx meta.Tx, s *authority.State, p *rpc.Peer) error {
 		return err
 	}
 	k, err := authority.Find(tx, h.ID)
-	if err == nil && (k == nil || k.Holder.Kind != h.Kind || k.Holder.Admin != h.Admin) {
+	if err == nil && (k == nil || k.Principal.Kind != h.Kind || k.Principal.Admin != h.Admin) {
 		err = ashlar.E("request", ashlar.Auth, h.String(), errors.New("the masters have not issued this certificate"))
 	}
 	return err
@@ -303,8 +303,8 @@ func (f *Manager) setTrust(ctx context.Context, r *rpc.Request) (wire.Message, e
 // certify serves wire.Certify.
 func (f *Manager) certify(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.Certify)
-	if !config.ValidName(m.Holder.Name) {
-		return nil, ashlar.E("certify", ashlar.Invalid, m.Holder.Name, errors.New(config.NameRule))
+	if !config.ValidName(m.Principal.Name) {
+		return nil, ashlar.E("certify", ashlar.Invalid, m.Principal.Name, errors.New(config.NameRule))
 	}
 	if err := f.ensureAuthority(ctx); err != nil {
 		return nil, err
@@ -347,7 +347,7 @@ func (f *Manager) listKeys(ctx context.Context, r *rpc.Request) (wire.Message, e
 
 // getSecret serves wire.GetSecret.
 func (f *Manager) getSecret(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	secret := f.ring.Secret()
+	secret := f.keyRing.Secret()
 	if err := f.checkPeer(r.Peer); err != nil {
 		return nil, err
 	}
@@ -357,7 +357,7 @@ func (f *Manager) getSecret(ctx context.Context, r *rpc.Request) (wire.Message, 
 // cryptTargetSecret serves wire.CryptTargetSecret.
 func (f *Manager) cryptTargetSecret(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.CryptTargetSecret)
-	v := vault.New(f.ring.Secret(), vault.ImageTarget)
+	v := vault.New(f.keyRing.Secret(), vault.ImageTarget)
 	if !m.Decrypt {
 		return &wire.Secret{Secret: v.Seal(m.Record, m.Text)}, nil
 	}

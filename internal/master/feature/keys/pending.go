@@ -55,7 +55,7 @@ func (f *Manager) rotationState(tx meta.Tx, t *trusted) (*wire.RotationState, er
 			s.StaleSecretFiles = append(s.StaleSecretFiles, name+": "+r.SecretFileError)
 		}
 		if s.Phase != wire.RotationNone && !bytes.Equal(r.Stored, s.Newest) {
-			s.Pending = append(s.Pending, wire.Pending{Cause: wire.PendingNode, Holder: wire.Principal{Kind: wire.PrincipalNode, Name: name}.String()})
+			s.Pending = append(s.Pending, wire.Pending{Cause: wire.PendingNode, Principal: wire.Principal{Kind: wire.PrincipalNode, Name: name}.String()})
 		}
 	}
 	if s.Phase == wire.RotationClients {
@@ -68,7 +68,7 @@ func (f *Manager) rotationState(tx meta.Tx, t *trusted) (*wire.RotationState, er
 		markSurvivors(s.Pending, holders)
 	}
 	slices.SortFunc(s.Pending, func(a, b wire.Pending) int {
-		return cmp.Or(strings.Compare(a.Holder, b.Holder), strings.Compare(a.Process, b.Process))
+		return cmp.Or(strings.Compare(a.Principal, b.Principal), strings.Compare(a.Process, b.Process))
 	})
 	shown := min(len(s.Pending), wire.KeysPageMax)
 	s.Pending, s.Omitted = s.Pending[:shown], uint32(len(s.Pending)-shown)
@@ -91,7 +91,7 @@ func (f *Manager) pendingProcesses(newest []byte) (pending []wire.Pending) {
 		if !p.Build.RenewsCertificates() {
 			cause = wire.PendingOldRelease
 		}
-		pending = append(pending, wire.Pending{Cause: cause, Holder: p.Principal.String(), Process: p.Name + " at " + p.Addr})
+		pending = append(pending, wire.Pending{Cause: cause, Principal: p.Principal.String(), Process: p.Name + " at " + p.Addr})
 	}
 	return pending
 }
@@ -111,17 +111,17 @@ func renewals(tx meta.Tx) (map[string]renewal, error) {
 	}
 	holders := map[string]renewal{}
 	for _, k := range keys {
-		progress, err := authority.RenewalOf(tx, k.Holder.ID)
+		progress, err := authority.RenewalOf(tx, k.Principal.ID)
 		if err != nil {
 			return nil, err
 		}
-		name := k.Holder.String()
-		if other, ok := holders[name]; ok && k.Holder.Kind == wire.PrincipalNode {
+		name := k.Principal.String()
+		if other, ok := holders[name]; ok && k.Principal.Kind == wire.PrincipalNode {
 			progress = max(progress, other.progress)
 		} else if ok { // after a metadata restore, two client keys can have one name, and each must be renewed
 			progress = min(progress, other.progress)
 		}
-		holders[name] = renewal{k.Holder.Kind, progress}
+		holders[name] = renewal{k.Principal.Kind, progress}
 	}
 	return holders, nil
 }
@@ -130,15 +130,15 @@ func renewals(tx meta.Tx) (map[string]renewal, error) {
 func appendPendingKeys(pending []wire.Pending, holders map[string]renewal) []wire.Pending {
 	listed := map[string]bool{}
 	for _, p := range pending {
-		listed[p.Holder] = true
+		listed[p.Principal] = true
 	}
 	for _, name := range slices.Sorted(maps.Keys(holders)) {
 		switch h := holders[name]; {
 		case h.kind != wire.PrincipalKey || listed[name]:
 		case h.progress == authority.NotRenewed:
-			pending = append(pending, wire.Pending{Cause: wire.PendingAbsent, Holder: name})
+			pending = append(pending, wire.Pending{Cause: wire.PendingAbsent, Principal: name})
 		case h.progress == authority.Issued:
-			pending = append(pending, wire.Pending{Cause: wire.PendingUnstored, Holder: name})
+			pending = append(pending, wire.Pending{Cause: wire.PendingUnstored, Principal: name})
 		}
 	}
 	return pending
@@ -148,7 +148,7 @@ func appendPendingKeys(pending []wire.Pending, holders map[string]renewal) []wir
 // reads the file of its machine's node for each connection.
 func markSurvivors(pending []wire.Pending, holders map[string]renewal) {
 	for i, p := range pending {
-		h := holders[p.Holder]
+		h := holders[p.Principal]
 		pending[i].Survives = h.progress != authority.NotRenewed && (p.Cause != wire.PendingOldRelease || h.kind == wire.PrincipalNode)
 	}
 }

@@ -64,7 +64,7 @@ func TestNoStoredSecretNeedsTheOldSecretAfterARotation(t *testing.T) {
 		for _, r := range append(records, late) {
 			var got struct{ Sealed []byte }
 			w.check(json.Unmarshal(w.get(r), &got))
-			if text, err := vault.New(vault.Parse(w.f.ring.Secret()).Current, r.label).Open(r.boundTo, got.Sealed); string(text) != "password" {
+			if text, err := vault.New(vault.Parse(w.f.keyRing.Secret()).Current, r.label).Open(r.boundTo, got.Sealed); string(text) != "password" {
 				t.Errorf("%s with the new secret: %q, %v", r.name, text, err)
 			}
 		}

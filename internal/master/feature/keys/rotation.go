@@ -40,7 +40,7 @@ func (f *Manager) startRotation(ctx context.Context, r *rpc.Request) (wire.Messa
 
 // begin creates a new secret and a new CA. Only this leader's memory has the secret, until the nodes fetch it.
 func (f *Manager) begin(ctx context.Context, t *trusted, by *rpc.Peer) error {
-	secrets := vault.Parse(f.ring.Secret())
+	secrets := vault.Parse(f.keyRing.Secret())
 	if len(secrets.All) >= vault.SecretsMax {
 		return ashlar.E("rotate", ashlar.TooBig, "", fmt.Errorf("the cluster has reached its lifetime limit of %d secrets", vault.SecretsMax))
 	}
@@ -53,7 +53,7 @@ func (f *Manager) begin(ctx context.Context, t *trusted, by *rpc.Peer) error {
 	if err != nil {
 		return err
 	}
-	f.ring.AddSecret(secret)
+	f.keyRing.AddSecret(secret)
 	return f.changePhase(ctx, t, by, func(tx meta.Tx, s *authority.State) ([]wire.Event, error) {
 		s.Begin(tx, f.term.ClusterTime(), next.Certificate(), encrypted)
 		return rotationEvent("started"), nil
@@ -132,14 +132,14 @@ func (f *Manager) endPhase(ctx context.Context, t *trusted, by *rpc.Peer) error 
 		return f.changePhase(ctx, t, by, func(tx meta.Tx, s *authority.State) ([]wire.Event, error) {
 			events, err := f.finish(tx, s)
 			// A process that had not heard of the switch may have stored a secret since then.
-			return events, errors.Join(err, reencrypt(tx, s, t.authority.Secrets(f.ring.Secret())))
+			return events, errors.Join(err, reencrypt(tx, s, t.authority.Secrets(f.keyRing.Secret())))
 		})
 	}
 	bridge, err := t.authority.Bridge(t.other)
 	if err != nil {
 		return err
 	}
-	secret := t.other.Secrets(f.ring.Secret())
+	secret := t.other.Secrets(f.keyRing.Secret())
 	return f.changePhase(ctx, t, by, func(tx meta.Tx, s *authority.State) ([]wire.Event, error) {
 		s.Switch(tx, f.term.ClusterTime(), bridge)
 		return rotationEvent("switched to the new certificate authority and secret"), reencrypt(tx, s, secret)

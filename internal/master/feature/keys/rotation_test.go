@@ -62,7 +62,7 @@ func (w *world) elect(secret []byte) {
 	w.check(w.Read(w.f.Load))
 }
 
-func (w *world) trust() *wire.Trust { return w.f.ring.Trust() }
+func (w *world) trust() *wire.Trust { return w.f.keyRing.Trust() }
 
 func (w *world) serve(h rpc.Handler, by *rpc.Peer, m wire.Message) (wire.Message, error) {
 	return h(w.t.Context(), &rpc.Request{Peer: by, Msg: m})
@@ -81,7 +81,7 @@ func (w *world) client(name string, forged bool) (*rpc.Peer, []byte) {
 	w.check(err)
 	h := wire.Principal{Kind: wire.PrincipalKey, ID: trust.IDOf(pair.Public), Name: name}
 	if !forged {
-		w.must(w.f.certify, n1, &wire.Certify{Holder: h, PublicKey: pair.Public})
+		w.must(w.f.certify, n1, &wire.Certify{Principal: h, PublicKey: pair.Public})
 	}
 	h.Authority = w.trust().Authority
 	return &rpc.Peer{Role: wire.RoleClient, Name: name, Incarnation: ashlar.Incarnation(h.ID), Principal: h, Build: wire.ThisBuild()}, pair.Public
@@ -111,7 +111,7 @@ func TestALeaderWithoutTheNewSecretStartsTheRotationAgain(t *testing.T) {
 			t.Fatal("the rotation continues with a CA whose key is lost")
 		}
 		w.advance(wire.RotationClients)
-		w.elect(w.f.ring.Secret())
+		w.elect(w.f.keyRing.Secret())
 		w.advance(wire.RotationNone)
 		s, err := leader.Query(w, func(tx meta.Tx) (*authority.State, error) { return authority.Load(tx) })
 		w.check(err)
@@ -168,7 +168,7 @@ func TestTheOldCAGivesNoRightsUnderTheNewOne(t *testing.T) {
 			_, sync := w.serve(w.f.syncTrust, p, &wire.SyncTrust{})
 			_, secret := w.serve(w.f.getSecret, p, &wire.GetSecret{})
 			_, renew := w.serve(w.f.renewCertificate, p, &wire.RenewCertificate{Authority: w.trust().Authority, PublicKey: public})
-			_, create := w.serve(w.f.certify, p, &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalKey, Name: "back"}, PublicKey: public})
+			_, create := w.serve(w.f.certify, p, &wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalKey, Name: "back"}, PublicKey: public})
 			for _, err := range []error{sync, secret, renew, create} {
 				if !errors.Is(err, ashlar.Auth) {
 					t.Errorf("%v: %v", p.Principal, err)
@@ -210,7 +210,7 @@ func TestALateReportAndARemovedNodeDoNotKeepTheSecret(t *testing.T) {
 	inWorld(t, func(w *world) {
 		pair, err := trust.NewKeyPair()
 		w.check(err)
-		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n4"}, PublicKey: pair.Public})
+		w.must(w.f.certify, n1, &wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalNode, Name: "n4"}, PublicKey: pair.Public})
 		w.must(w.f.revoke, n1, &wire.Revoke{ID: trust.IDOf(pair.Public)})
 		w.MustChange(func(tx meta.Tx) error { key.StoreMark(tx, key.RetireSecret()); return nil })
 		w.must(w.f.syncTrust, n1, &wire.SyncTrust{Stored: w.trust().Authority, Invited: []string{"n4"}})
@@ -240,8 +240,8 @@ func TestAJoinWithoutALeaderRevokesOnlyTheEarlierCertificate(t *testing.T) {
 			return pair.Public
 		}
 		voucher, earlier, provisional, second := newKey(), newKey(), newKey(), newKey()
-		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}, PublicKey: voucher})
-		w.must(w.f.certify, n1, &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: "n2"}, PublicKey: earlier})
+		w.must(w.f.certify, n1, &wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalNode, Name: "n1"}, PublicKey: voucher})
+		w.must(w.f.certify, n1, &wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalNode, Name: "n2"}, PublicKey: earlier})
 		n2 := &rpc.Peer{Role: wire.RoleNode, Name: "n2", Principal: wire.Principal{
 			Kind: wire.PrincipalNode, Name: "n2", ID: trust.IDOf(voucher), Provisional: trust.IDOf(provisional), Authority: w.trust().Authority,
 		}}
@@ -279,7 +279,7 @@ func TestARestoreNeverBringsBackAReplacedCA(t *testing.T) {
 			w.advance(wire.RotationClients)
 			backups = append(backups, w.backup())
 			w.advance(wire.RotationNone)
-			r := &Restore{Now: 1, Secret: w.f.ring.Secret(), Newest: new(wire.Trust)}
+			r := &Restore{Now: 1, Secret: w.f.keyRing.Secret(), Newest: new(wire.Trust)}
 			if remembered {
 				r.Newest = w.trust()
 			}

@@ -26,14 +26,14 @@ func (f *Manager) getSuccessorKey(ctx context.Context, _ *rpc.Request) (wire.Mes
 
 // importKey serves wire.ImportKey.
 func (f *Manager) importKey(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	k := wire.Key{Holder: r.Msg.(*wire.ImportKey).Holder, Created: f.term.ClusterTime(), By: r.Peer.Principal.String()}
-	if h := &k.Holder; h.Kind != wire.PrincipalKey || h.ID == 0 || !config.ValidName(h.Name) {
+	k := wire.Key{Principal: r.Msg.(*wire.ImportKey).Principal, Created: f.term.ClusterTime(), By: r.Peer.Principal.String()}
+	if h := &k.Principal; h.Kind != wire.PrincipalKey || h.ID == 0 || !config.ValidName(h.Name) {
 		return nil, ashlar.E("import key", ashlar.Invalid, h.Name, errors.New("only a client key with an ID and a valid name can be imported"))
 	}
 	return nil, f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
 		if changed, err := authority.Add(tx, &k); !changed {
 			return nil, err
 		}
-		return keyEvent(&k.Holder, "imported"), nil
+		return keyEvent(&k.Principal, "imported"), nil
 	})
 }

@@ -92,7 +92,7 @@ func (f *Manager) updateFor(ctx context.Context, p *rpc.Peer) (*wire.TrustUpdate
 	t := f.trusted.Load()
 	u := &wire.TrustUpdate{Trust: t.trust, Now: f.term.ClusterTime()}
 	if p.Role == wire.RoleNode {
-		u.Secret = t.authority.Secrets(f.ring.Secret())
+		u.Secret = t.authority.Secrets(f.keyRing.Secret())
 	} else {
 		u.Trust.Revoked, u.Trust.GrantKey, u.Trust.OtherGrantKey, u.Trust.Bridges = t.revokedNodes, nil, nil, nil
 		u.Trust.Expired = nil
@@ -111,16 +111,16 @@ func (f *Manager) updateFor(ctx context.Context, p *rpc.Peer) (*wire.TrustUpdate
 // certificate says, because the old CA may be compromised.
 func (f *Manager) renewCertificate(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m, p := r.Msg.(*wire.RenewCertificate), r.Peer
-	q := &wire.Certify{Holder: wire.Principal{Kind: wire.PrincipalNode, Name: p.Name}, PublicKey: m.PublicKey, Hosts: m.Hosts}
+	q := &wire.Certify{Principal: wire.Principal{Kind: wire.PrincipalNode, Name: p.Name}, PublicKey: m.PublicKey, Hosts: m.Hosts}
 	if p.Role != wire.RoleNode {
 		k, err := leader.Query(f.l, func(tx meta.Tx) (*wire.Key, error) { return authority.Find(tx, p.Principal.ID) })
 		if err != nil {
 			return nil, err
 		}
-		if k == nil || k.Holder.Kind != wire.PrincipalKey || trust.IDOf(m.PublicKey) != p.Principal.ID {
+		if k == nil || k.Principal.Kind != wire.PrincipalKey || trust.IDOf(m.PublicKey) != p.Principal.ID {
 			return nil, ashlar.E("renew certificate", ashlar.Auth, p.Principal.String(), errors.New("a client can renew only the listed key with which it is connected"))
 		}
-		q.Holder = k.Holder
+		q.Principal = k.Principal
 	}
 	if err := f.ensureAuthority(ctx); err != nil {
 		return nil, err
@@ -152,11 +152,11 @@ func (f *Manager) completeJoin(ctx context.Context, r *rpc.Request) error {
 		return nil
 	}
 	return f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
-		k := &wire.Key{Holder: wire.Principal{Kind: wire.PrincipalNode, ID: h.Provisional, Name: h.Name}, Created: f.term.ClusterTime(), By: h.String()}
+		k := &wire.Key{Principal: wire.Principal{Kind: wire.PrincipalNode, ID: h.Provisional, Name: h.Name}, Created: f.term.ClusterTime(), By: h.String()}
 		if voucher, err := authority.Find(tx, h.ID); err != nil {
 			return nil, err
 		} else if voucher != nil { // so the revocation of the voucher lists this node
-			k.By = voucher.Holder.String()
+			k.By = voucher.Principal.String()
 		}
 		if added, err := authority.Add(tx, k); !added {
 			return nil, err
@@ -167,13 +167,13 @@ func (f *Manager) completeJoin(ctx context.Context, r *rpc.Request) error {
 
 // takeName lets the new key of a joining machine replace the node of that name, so the old system disk loses its access.
 func takeName(tx meta.Tx, k *wire.Key) (*wire.Event, error) {
-	switch n, err := authority.RevokeEarlier(tx, k.Created, &k.Holder); {
+	switch n, err := authority.RevokeEarlier(tx, k.Created, &k.Principal); {
 	case err != nil:
 		return nil, err
 	case n > 0:
-		return keyEvent(&k.Holder, "created, and its earlier certificate revoked"), nil
+		return keyEvent(&k.Principal, "created, and its earlier certificate revoked"), nil
 	}
-	return keyEvent(&k.Holder, "created"), nil
+	return keyEvent(&k.Principal, "created"), nil
 }
 
 var errAuthorityChanged = ashlar.E("issue certificate", ashlar.Conflict, "", errors.New("the certificate authority was replaced at the same time; try again"))
@@ -185,8 +185,8 @@ func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority
 	if err != nil {
 		return nil, err
 	}
-	k := wire.Key{Holder: m.Holder, Created: wall, By: r.Peer.Principal.String()}
-	k.Holder.ID = trust.IDOf(m.PublicKey)
+	k := wire.Key{Principal: m.Principal, Created: wall, By: r.Peer.Principal.String()}
+	k.Principal.ID = trust.IDOf(m.PublicKey)
 	if r.Peer.Role == wire.RoleNode && m.Inviter != "" {
 		k.By = m.Inviter
 	}
@@ -196,14 +196,14 @@ func (f *Manager) issue(ctx context.Context, r *rpc.Request, by *trust.Authority
 		}
 		added, err := authority.Add(tx, &k)
 		if err == nil {
-			err = authority.RecordRenewal(tx, by.Certificate(), k.Holder.ID, progress)
+			err = authority.RecordRenewal(tx, by.Certificate(), k.Principal.ID, progress)
 		}
 		if !added || err != nil {
 			return nil, err
 		}
-		if _, joins := r.Msg.(*wire.Certify); joins && k.Holder.Kind == wire.PrincipalNode {
+		if _, joins := r.Msg.(*wire.Certify); joins && k.Principal.Kind == wire.PrincipalNode {
 			return takeName(tx, &k)
 		}
-		return keyEvent(&k.Holder, "created"), nil
+		return keyEvent(&k.Principal, "created"), nil
 	})
 }

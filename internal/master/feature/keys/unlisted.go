@@ -22,7 +22,7 @@ func (f *Manager) Admit(ctx context.Context, r *rpc.Request) error {
 	}
 	unlisted := false
 	err := f.l.Read(func(tx meta.Tx) error {
-		if _, listed := tx.Get(key.Holder(uint64(h.ID))); !listed {
+		if _, listed := tx.Get(key.Principal(uint64(h.ID))); !listed {
 			_, unlisted = tx.Get(key.Restore())
 		}
 		return nil

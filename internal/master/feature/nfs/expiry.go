@@ -35,14 +35,14 @@ const (
 )
 
 // RemoveBlocker removes an expired client whose lock another client wants.
-func (f *Manager) RemoveBlocker(ctx context.Context, turn wire.ClientEpoch) error {
-	return f.removeExpired(ctx, turn, expiredInTheWay)
+func (f *Manager) RemoveBlocker(ctx context.Context, epoch wire.ClientEpoch) error {
+	return f.removeExpired(ctx, epoch, expiredInTheWay)
 }
 
 // removeExpired removes a client if it is still expired in an ownership epoch.
-func (f *Manager) removeExpired(ctx context.Context, turn wire.ClientEpoch, why string) error {
+func (f *Manager) removeExpired(ctx context.Context, epoch wire.ClientEpoch, why string) error {
 	return leader.ChangeUntilDone(ctx, f.l, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
-		removed, more, note, err := meta.RemoveExpiredClient(tx, env, turn)
+		removed, more, note, err := meta.RemoveExpiredClient(tx, env, epoch)
 		if removed != nil {
 			log := f.term.Events(tx, nil)
 			log.Source = event.Programs

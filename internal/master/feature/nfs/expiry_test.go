@@ -8,10 +8,10 @@ import (
 )
 
 func TestTheMachineWithTheMostExpiredStateLosesItFirst(t *testing.T) {
-	tenant := func(since int64, machine string, size int) expiredClient {
+	nfsClient := func(since int64, machine string, size int) expiredClient {
 		return expiredClient{wire.NFSExpiry{Since: since}, machine, size}
 	}
-	all := []expiredClient{tenant(4, "many", 3), tenant(1, "few", 2), tenant(3, "many", 3), tenant(2, "many", 3)}
+	all := []expiredClient{nfsClient(4, "many", 3), nfsClient(1, "few", 2), nfsClient(3, "many", 3), nfsClient(2, "many", 3)}
 	if got := surplus(all, 11); len(got) > 0 {
 		t.Errorf("within the limit, %v must go", got)
 	}

@@ -110,7 +110,7 @@ func Set(tx key.Tx, now int64, m *wire.SetTrust) (changed bool, err error) {
 // Add records a key, which may have a certificate if there is no error. There must be an
 // authority. A node has several keys if it was installed several times.
 func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
-	h := &k.Holder
+	h := &k.Principal
 	fail := func(kind ashlar.Kind, why string) (bool, error) {
 		return false, ashlar.E("issue certificate for", kind, h.String(), errors.New(why))
 	}
@@ -118,12 +118,12 @@ func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 		return fail(ashlar.Invalid, why)
 	}
 	var old record
-	switch there, err := key.Load(tx, key.Holder(uint64(h.ID)), &old); {
+	switch there, err := key.Load(tx, key.Principal(uint64(h.ID)), &old); {
 	case err != nil:
 		return false, err
 	case there && old.Revoked != 0:
 		return fail(ashlar.Auth, "this key was revoked")
-	case there && !bytes.Equal(key.Encode(&old.Holder), key.Encode(h)):
+	case there && !bytes.Equal(key.Encode(&old.Principal), key.Encode(h)):
 		return fail(ashlar.Exist, "this public key already has a certificate with different contents")
 	case there:
 		return false, nil
@@ -139,14 +139,14 @@ func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 		return fail(ashlar.TooBig, fmt.Sprintf("the cluster has reached its lifetime limit of %d keys, including revoked keys", wire.KeysMax))
 	}
 	if h.Kind == wire.PrincipalKey {
-		if _, taken := tx.Get(key.HolderName(h.Name)); taken {
+		if _, taken := tx.Get(key.PrincipalName(h.Name)); taken {
 			return fail(ashlar.Exist, "a key with this name already exists")
 		}
-		key.StoreNumber(tx, key.HolderName(h.Name), h.ID)
+		key.StoreNumber(tx, key.PrincipalName(h.Name), h.ID)
 	}
 	s.Keys++
 	key.Store(tx, key.Authority(), s)
-	key.Store(tx, key.Holder(uint64(h.ID)), &record{*k})
+	key.Store(tx, key.Principal(uint64(h.ID)), &record{*k})
 	return true, nil
 }
 
@@ -166,7 +166,7 @@ func flaw(h *wire.Principal) string {
 // Find returns the record of a key, or nil.
 func Find(tx key.Tx, id wire.KeyID) (*wire.Key, error) {
 	var r record
-	if there, err := key.Load(tx, key.Holder(uint64(id)), &r); err != nil || !there {
+	if there, err := key.Load(tx, key.Principal(uint64(id)), &r); err != nil || !there {
 		return nil, err
 	}
 	return &r.Key, nil
@@ -192,18 +192,18 @@ func Revoke(tx key.Tx, now int64, id wire.KeyID) (*wire.Principal, error) {
 		return nil, err
 	}
 	s.publish(tx, now)
-	return &k.Holder, nil
+	return &k.Principal, nil
 }
 
 // revoke stores the revocation of a key in its record. The caller must publish s.
 func (s *State) revoke(tx key.Tx, now int64, k wire.Key) error {
-	h := &k.Holder
+	h := &k.Principal
 	k.Revoked = max(now, 1)
-	key.Store(tx, key.Holder(uint64(h.ID)), &record{k})
+	key.Store(tx, key.Principal(uint64(h.ID)), &record{k})
 	// A key that Adopt has recorded may share its name with another.
-	named, _, err := key.LoadNumber(tx, key.HolderName(h.Name))
+	named, _, err := key.LoadNumber(tx, key.PrincipalName(h.Name))
 	if wire.KeyID(named) == h.ID {
-		tx.Delete(key.HolderName(h.Name))
+		tx.Delete(key.PrincipalName(h.Name))
 	}
 	if i, listed := slices.BinarySearch(s.Revoked, h.ID); !listed {
 		s.Revoked = slices.Insert(s.Revoked, i, h.ID)
@@ -215,10 +215,10 @@ func (s *State) revoke(tx key.Tx, now int64, k wire.Key) error {
 func RevokeEarlier(tx key.Tx, now int64, h *wire.Principal) (revoked int, err error) {
 	keys, err := keysOfNode(tx, h.Name)
 	for _, k := range keys {
-		if k.Holder.ID == h.ID || k.Revoked != 0 {
+		if k.Principal.ID == h.ID || k.Revoked != 0 {
 			continue
 		}
-		if _, err := Revoke(tx, now, k.Holder.ID); err != nil {
+		if _, err := Revoke(tx, now, k.Principal.ID); err != nil {
 			return 0, err
 		}
 		revoked++
@@ -238,7 +238,7 @@ func keysOfNode(tx key.Tx, name string) (keys []wire.Key, err error) {
 			return nil, err
 		}
 		for _, k := range page.Keys {
-			if after = k.Holder.ID; k.Holder.Kind == wire.PrincipalNode && k.Holder.Name == name {
+			if after = k.Principal.ID; k.Principal.Kind == wire.PrincipalNode && k.Principal.Name == name {
 				keys = append(keys, k)
 			}
 		}
@@ -249,8 +249,8 @@ func keysOfNode(tx key.Tx, name string) (keys []wire.Key, err error) {
 // List returns a page of the keys whose IDs are above after.
 func List(tx key.Tx, after wire.KeyID) (page *wire.Keys, err error) {
 	page = new(wire.Keys)
-	_, hi := key.Range(0, key.KindHolder)
-	tx.Scan(append(key.Holder(uint64(after)), 0), hi, func(k, v []byte) bool {
+	_, hi := key.Range(0, key.KindPrincipal)
+	tx.Scan(append(key.Principal(uint64(after)), 0), hi, func(k, v []byte) bool {
 		if page.More = len(page.Keys) == wire.KeysPageMax; page.More {
 			return false
 		}

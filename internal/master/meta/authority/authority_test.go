@@ -27,7 +27,7 @@ func TestAKeyIsWhatItWasMadeUntilItIsRevoked(t *testing.T) {
 	tx := founded(t)
 	add := func(id wire.KeyID, name string, r wire.Rights, changes bool, want error) {
 		t.Helper()
-		changed, err := Add(tx, &wire.Key{Holder: wire.Principal{Kind: wire.PrincipalKey, ID: id, Name: name, Rights: r}})
+		changed, err := Add(tx, &wire.Key{Principal: wire.Principal{Kind: wire.PrincipalKey, ID: id, Name: name, Rights: r}})
 		if changed != changes || !errors.Is(err, want) {
 			t.Errorf("changed %v, %v; want %v, %v", changed, err, changes, want)
 		}
@@ -83,12 +83,12 @@ func TestALateSwitchDoesNotUndoALaterOne(t *testing.T) {
 func TestKeysAreListedInPages(t *testing.T) {
 	tx := founded(t)
 	for id := range wire.KeyID(wire.KeysPageMax + 1) {
-		if _, err := Add(tx, &wire.Key{Holder: wire.Principal{Kind: wire.PrincipalNode, ID: (id + 1) << 53, Name: fmt.Sprint(id)}}); err != nil {
+		if _, err := Add(tx, &wire.Key{Principal: wire.Principal{Kind: wire.PrincipalNode, ID: (id + 1) << 53, Name: fmt.Sprint(id)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for after, want := range map[wire.KeyID]int{0: wire.KeysPageMax, 1: wire.KeysPageMax, wire.KeysPageMax: 1} {
-		if page, err := List(tx, after<<53); err != nil || len(page.Keys) != want || page.More != (after == 0) || page.Keys[0].Holder.ID != (after+1)<<53 {
+		if page, err := List(tx, after<<53); err != nil || len(page.Keys) != want || page.More != (after == 0) || page.Keys[0].Principal.ID != (after+1)<<53 {
 			t.Errorf("after %d: %d keys, more %v, %v", after, len(page.Keys), page.More, err)
 		}
 	}
@@ -112,7 +112,7 @@ func TestRevokingAnUnlistedKeyLeavesItsNameToTheListedKey(t *testing.T) {
 	adopt(web(1), false, false)
 	adopt(web(2), true, true)
 	adopt(wire.Principal{Kind: wire.PrincipalNode, ID: 3, Name: "n3"}, true, false)
-	if _, err := Add(tx, &wire.Key{Holder: web(4)}); !errors.Is(err, ashlar.Exist) {
+	if _, err := Add(tx, &wire.Key{Principal: web(4)}); !errors.Is(err, ashlar.Exist) {
 		t.Errorf("a third key with the name: %v", err)
 	}
 	if s, _ := Load(tx); !slices.Equal(s.Revoked, []wire.KeyID{2}) {

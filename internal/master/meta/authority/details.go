@@ -36,7 +36,7 @@ func EndedByExpiry(tx key.Tx, id wire.KeyID) (bool, error) {
 // SetDetails evaluates wire.SetKeyDetails. It returns the key's holder, or nil if nothing has changed or the key is unknown.
 func SetDetails(tx key.Tx, now int64, m *wire.SetKeyDetails) (*wire.Principal, error) {
 	var k record
-	known, err := key.Load(tx, key.Holder(uint64(m.ID)), &k)
+	known, err := key.Load(tx, key.Principal(uint64(m.ID)), &k)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func SetDetails(tx key.Tx, now int64, m *wire.SetKeyDetails) (*wire.Principal, e
 	switch {
 	case k.Revoked != 0 || d.Expires != 0 && d.Expires <= now:
 		why = "the key was revoked or has expired; create a new key"
-	case k.Holder.Kind == wire.PrincipalNode:
+	case k.Principal.Kind == wire.PrincipalNode:
 		why = "the key of a node has no owner and does not expire"
 	case m.Expires != 0 && m.Expires <= now:
 		why = "the expiry must be in the future; to end the key now, revoke it"
@@ -60,7 +60,7 @@ func SetDetails(tx key.Tx, now int64, m *wire.SetKeyDetails) (*wire.Principal, e
 	if key.Store(tx, key.KeyDetails(d.Key), &detailsRecord{d}); !known {
 		return nil, nil
 	}
-	return &k.Holder, nil
+	return &k.Principal, nil
 }
 
 // RecordUse stores the time of a key's last use.

@@ -50,7 +50,7 @@ func Reconcile(tx key.Tx, now int64, remembered []wire.Trust, settings *wire.Tru
 
 // Reset discards the authority and all keys. The next leader creates a new authority, and then retires the secret.
 func Reset(tx key.Tx) {
-	for _, kind := range []key.Kind{key.KindAuthority, key.KindUnlisted, key.KindHolder, key.KindHolderName, key.KindRenewal} {
+	for _, kind := range []key.Kind{key.KindAuthority, key.KindUnlisted, key.KindPrincipal, key.KindPrincipalName, key.KindRenewal} {
 		deleteAll(tx, kind)
 	}
 	key.StoreMark(tx, key.RetireSecret())

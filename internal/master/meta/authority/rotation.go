@@ -64,9 +64,9 @@ func (s *State) Finish(tx key.Tx, now int64) (revoked []wire.Principal, _ error)
 		return nil, err
 	}
 	for _, k := range keys {
-		r, err := RenewalOf(tx, k.Holder.ID)
+		r, err := RenewalOf(tx, k.Principal.ID)
 		if err == nil && r == NotRenewed {
-			revoked, err = append(revoked, k.Holder), s.revoke(tx, now, k)
+			revoked, err = append(revoked, k.Principal), s.revoke(tx, now, k)
 		}
 		if err != nil {
 			return nil, err
@@ -91,7 +91,7 @@ func Valid(tx key.Tx) (keys []wire.Key, _ error) {
 			return nil, err
 		}
 		for _, k := range page.Keys {
-			if after = k.Holder.ID; k.Revoked == 0 {
+			if after = k.Principal.ID; k.Revoked == 0 {
 				keys = append(keys, k)
 			}
 		}

@@ -15,12 +15,12 @@ const unknownCreator = "(unknown)"
 // A client key is revoked at once after the change wire.RevokeUnlisted.
 func Adopt(tx key.Tx, now int64, h *wire.Principal) (adopted, revoked bool, err error) {
 	s, err := Load(tx)
-	if _, listed := tx.Get(key.Holder(uint64(h.ID))); err != nil || listed || s.Version == 0 || s.Keys >= wire.KeysMax {
+	if _, listed := tx.Get(key.Principal(uint64(h.ID))); err != nil || listed || s.Version == 0 || s.Keys >= wire.KeysMax {
 		return false, false, err
 	}
 	s.Keys++
 	key.Store(tx, key.Authority(), s)
-	key.Store(tx, key.Holder(uint64(h.ID)), &record{wire.Key{Holder: *h, Created: now, By: unknownCreator}})
+	key.Store(tx, key.Principal(uint64(h.ID)), &record{wire.Key{Principal: *h, Created: now, By: unknownCreator}})
 	if h.Kind != wire.PrincipalKey {
 		return true, false, nil
 	}
@@ -28,8 +28,8 @@ func Adopt(tx key.Tx, now int64, h *wire.Principal) (adopted, revoked bool, err 
 		_, err = Revoke(tx, now, h.ID)
 		return true, true, err
 	}
-	if _, taken := tx.Get(key.HolderName(h.Name)); !taken {
-		key.StoreNumber(tx, key.HolderName(h.Name), h.ID)
+	if _, taken := tx.Get(key.PrincipalName(h.Name)); !taken {
+		key.StoreNumber(tx, key.PrincipalName(h.Name), h.ID)
 	}
 	return true, false, nil
 }

@@ -94,13 +94,13 @@ const (
 	KindEvent         Kind = 0x34
 	KindSource        Kind = 0x35 // source -> what its events take
 	KindSourceEvent   Kind = 0x36 // source, event
-	KindHolderName    Kind = 0x37 // name -> key of a client
+	KindPrincipalName Kind = 0x37 // name -> key of a client
 	KindName          Kind = 0x38 // name of a lock -> who holds it, value block
 	KindNamer         Kind = 0x39 // session, name of a lock: the session holds it
 	KindDocument      Kind = 0x3a // name -> version, value
 	KindDocuments     Kind = 0x3b // revision and number of documents
 	KindAuthority     Kind = 0x3c // the authority and its switches
-	KindHolder        Kind = 0x3d // key of a client or node
+	KindPrincipal     Kind = 0x3d // key of a client or node
 	KindBucket        Kind = 0x3e // name -> an S3 bucket
 	KindUptime        Kind = 0x3f // the clock that bounds retention periods
 )
@@ -525,11 +525,11 @@ func Documents() []byte { return make0(KindDocuments, 0) }
 // Authority is the masters' authority, and whom it no longer lets in.
 func Authority() []byte { return make0(KindAuthority, 0) }
 
-// Holder is the key of a client or a node.
-func Holder(id uint64) []byte { return binary.BigEndian.AppendUint64(make0(KindHolder, 8), id) }
+// Principal is the key of a client or a node.
+func Principal(id uint64) []byte { return binary.BigEndian.AppendUint64(make0(KindPrincipal, 8), id) }
 
-// HolderName finds the key of a client that is not revoked.
-func HolderName(name string) []byte { return append(make0(KindHolderName, len(name)), name...) }
+// PrincipalName finds the key of a client that is not revoked.
+func PrincipalName(name string) []byte { return append(make0(KindPrincipalName, len(name)), name...) }
 
 // Range returns the bounds of all keys of a kind in a partition, for Scan.
 func Range(p ashlar.Partition, kind Kind) (lo, hi []byte) {

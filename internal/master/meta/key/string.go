@@ -33,7 +33,7 @@ var shapes = map[Kind]shape{
 	KindEvents: {"events", ""}, KindEvent: {"event", "8"}, KindSource: {"source", "8"},
 	KindSourceEvent: {"source-event", "88"}, KindCondition: {"condition", "s"},
 	KindName: {"name", "s"}, KindNamer: {"namer", "8s"}, KindSessionKey: {"session-key", "8"}, KindReserved: {"reserved", "x8"},
-	KindAuthority: {"authority", ""}, KindHolder: {"holder", "x"}, KindHolderName: {"holder-name", "s"}, KindKeyDetails: {"key-details", "s"},
+	KindAuthority: {"authority", ""}, KindPrincipal: {"holder", "x"}, KindPrincipalName: {"holder-name", "s"}, KindKeyDetails: {"key-details", "s"},
 	KindNFSClient: {"tenant", "8"}, KindNFSClientName: {"tenant-name", "s"}, KindNFSEntry: {"note", "88"}, KindShare: {"share", "8"}, KindLeaseExpiry: {"lapse", "8"},
 	KindDelegations: {"delegations", "8"}, KindDelegating: {"delegating", ""},
 	KindScrubSettings: {"scrub-settings", ""}, KindScrub: {"scrub", "4"}, KindLoss: {"loss", "4"}, KindLostFile: {"lost-file", "48x"}, KindLostGroup: {"lost-group", "4"},

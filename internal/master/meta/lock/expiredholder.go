@@ -25,11 +25,11 @@ func (o *op) checkExpiredHolders(t *table, s ashlar.SessionID, l *wire.Lock) err
 	}
 	in, _ := t.conflicts(s, l)
 	for _, h := range in {
-		switch lapse, lapsed, err := o.env.LeaseExpiry(h.session); {
+		switch expiry, expired, err := o.env.LeaseExpiry(h.session); {
 		case err != nil:
 			return err
-		case lapsed && h.session != s:
-			return &ExpiredHolder{lapse.ClientEpoch}
+		case expired && h.session != s:
+			return &ExpiredHolder{expiry.ClientEpoch}
 		}
 	}
 	return nil

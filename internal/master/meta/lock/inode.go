@@ -212,7 +212,7 @@ func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 		if q.all[id] == nil && !q.mayWait(id.Session, l.Inode) {
 			return nil, ashlar.E("lock", ashlar.NoLocks, "", errors.New("too many lock requests are waiting"))
 		}
-		q.parked = &Waiter{WaitID: id, Tenant: call.NFSClient, Lock: l, Since: o.env.Now, Watches: watches}
+		q.parked = &Waiter{WaitID: id, NFSClient: call.NFSClient, Lock: l, Since: o.env.Now, Watches: watches}
 	}
 	if !watches {
 		_, err = o.try(t, s, l)

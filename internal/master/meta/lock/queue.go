@@ -22,15 +22,15 @@ type WaitID struct {
 // Waiter is a request that waits.
 type Waiter struct {
 	WaitID
-	Tenant ashlar.SessionID // as in Call
-	Lock   *wire.Lock       // of a file,
-	Name   *wire.SetName    // or of a name
-	Since  int64            // operation time since when
+	NFSClient ashlar.SessionID // as in Call
+	Lock      *wire.Lock       // of a file,
+	Name      *wire.SetName    // or of a name
+	Since     int64            // operation time since when
 	// Watches says that the waiter is only told when the lock is available (wire.WatchLock).
 	Watches bool
 }
 
-func (w *Waiter) holder() ashlar.SessionID { return cmp.Or(w.Tenant, w.Session) }
+func (w *Waiter) holder() ashlar.SessionID { return cmp.Or(w.NFSClient, w.Session) }
 
 // owner is who may be in a deadlock: owners of POSIX locks.
 type owner struct {

@@ -22,10 +22,10 @@ func (l *leaseExpiry) Fields(c *wire.Codec) {
 }
 
 // ExpireLease records that an NFS client has expired, unless that is recorded already.
-func (t Table) ExpireLease(turn wire.ClientEpoch, now int64) error {
-	_, expired, err := t.Expiry(turn.ID)
+func (t Table) ExpireLease(epoch wire.ClientEpoch, now int64) error {
+	_, expired, err := t.Expiry(epoch.ID)
 	if err == nil && !expired {
-		key.Store(t.Tx, key.LeaseExpiry(turn.ID), &leaseExpiry{wire.NFSExpiry{ClientEpoch: turn, Since: now}})
+		key.Store(t.Tx, key.LeaseExpiry(epoch.ID), &leaseExpiry{wire.NFSExpiry{ClientEpoch: epoch, Since: now}})
 	}
 	return err
 }

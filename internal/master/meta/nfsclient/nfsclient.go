@@ -37,7 +37,7 @@ func (r *record) Fields(c *wire.Codec) {
 	r.NFSClient.Fields(c)
 }
 
-var errNone = ashlar.E("tenant", ashlar.NotExist, "", nil)
+var errNone = ashlar.E("use NFS client record", ashlar.NotExist, "", nil)
 
 func (t Table) load(id ashlar.SessionID) (*record, error) {
 	r := new(record)
@@ -102,7 +102,7 @@ func (t Table) Take(host ashlar.SessionID, m *wire.TakeNFSClient) (*wire.NFSClie
 	case err != nil:
 		return nil, err
 	case x.Gateway != 0 && x.Gateway != host:
-		return nil, ashlar.E("tenant", ashlar.Busy, x.Label, errors.New("another gateway session is serving this NFS client"))
+		return nil, ashlar.E("use NFS client record", ashlar.Busy, x.Label, errors.New("another gateway session is serving this NFS client"))
 	}
 	x.Gateway = host
 	x.Number++
@@ -112,10 +112,10 @@ func (t Table) Take(host ashlar.SessionID, m *wire.TakeNFSClient) (*wire.NFSClie
 }
 
 // Hosted returns an NFS client if a session is its host in an ownership epoch (T-1).
-func (t Table) Hosted(host ashlar.SessionID, turn wire.ClientEpoch) (*wire.NFSClient, error) {
-	r, err := t.load(turn.ID)
-	if errors.Is(err, ashlar.NotExist) || err == nil && (r.Gateway != host || r.ClientEpoch != turn) {
-		err = ashlar.E("tenant", ashlar.Fenced, r.Label, errors.New("this gateway session no longer serves the NFS client"))
+func (t Table) Hosted(host ashlar.SessionID, epoch wire.ClientEpoch) (*wire.NFSClient, error) {
+	r, err := t.load(epoch.ID)
+	if errors.Is(err, ashlar.NotExist) || err == nil && (r.Gateway != host || r.ClientEpoch != epoch) {
+		err = ashlar.E("use NFS client record", ashlar.Fenced, r.Label, errors.New("this gateway session no longer serves the NFS client"))
 	}
 	return &r.NFSClient, err
 }

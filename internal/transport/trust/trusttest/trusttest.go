@@ -45,7 +45,7 @@ func (c *Cluster) Authority() *trust.Authority { return c.authority }
 func (c *Cluster) Credential(h wire.Principal, hosts ...string) *trust.Credential {
 	key, err := trust.NewKeyPair()
 	c.check(err)
-	der, err := c.authority.Issue(&wire.Certify{Holder: h, PublicKey: key.Public, Hosts: hosts}, time.Now())
+	der, err := c.authority.Issue(&wire.Certify{Principal: h, PublicKey: key.Public, Hosts: hosts}, time.Now())
 	c.check(err)
 	credential, err := trust.NewCredential(key, der, c.trust.Authority)
 	c.check(err)

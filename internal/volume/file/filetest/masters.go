@@ -214,7 +214,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 		c.seq++
 		o.Seq, o.Lowest = c.seq, c.seq
 	}
-	r, err := c.evaluatePastLapsed(env, o)
+	r, err := c.evaluatePastExpired(env, o)
 	if need, ok := errors.AsType[*snapshot.NeedSnapshot](err); ok {
 		r, err = c.snapshot(need, env, o)
 	}
@@ -239,21 +239,21 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 	return r, nil
 }
 
-// evaluatePastLapsed evaluates an operation, and removes the lapsed tenants in its way. c.mu must be held.
-func (c *Cluster) evaluatePastLapsed(env *meta.Env, o *wire.Operation) (wire.Message, error) {
-	lapsed, err := meta.NFSClients(&c.tx).ExpiredRivals(o.For.ID, meta.OpensOf(o.Body))
+// evaluatePastExpired evaluates an operation, and removes the lapsed tenants in its way. c.mu must be held.
+func (c *Cluster) evaluatePastExpired(env *meta.Env, o *wire.Operation) (wire.Message, error) {
+	expired, err := meta.NFSClients(&c.tx).ExpiredRivals(o.For.ID, meta.OpensOf(o.Body))
 	for err == nil {
-		if len(lapsed) == 0 {
+		if len(expired) == 0 {
 			r, _, err := c.leasing.Evaluate(&c.tx, env, o)
 			h := meta.AsExpiredHolder(err)
 			if h == nil {
 				return r, err
 			}
-			lapsed = append(lapsed, h.ClientEpoch)
+			expired = append(expired, h.ClientEpoch)
 		}
 		var more bool
-		if _, more, _, err = meta.RemoveExpiredClient(&c.tx, env, lapsed[0]); !more {
-			lapsed = lapsed[1:]
+		if _, more, _, err = meta.RemoveExpiredClient(&c.tx, env, expired[0]); !more {
+			expired = expired[1:]
 		}
 		c.waits.apply(err)
 		c.commit()

@@ -487,18 +487,18 @@ func (t *Tree) each(all []*Lease, f func(*Lease)) {
 // to be over, which they know nothing of (I-6). If it is renewed after all, the
 // leases on inodes hold still.
 func (t *Tree) watchLease() {
-	lapsed := false
+	expired := false
 	for t.work.Base.Err() == nil {
 		if left := t.left(); left > 0 {
-			lapsed = false
+			expired = false
 			_ = t.work.WaitAtMost(t.work.Base, nil, left)
 			continue
 		}
-		if !lapsed {
+		if !expired {
 			t.dropSoon(everyName)
 		}
-		t.each(t.mayBeCached(lapsed), func(x *Lease) { t.dropSoon(x.ino) })
-		lapsed = true
+		t.each(t.mayBeCached(expired), func(x *Lease) { t.dropSoon(x.ino) })
+		expired = true
 		_ = t.work.WaitAtMost(t.work.Base, nil, leaseMargin/4)
 	}
 }
