@@ -1,7 +1,6 @@
 package placement
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -31,54 +30,6 @@ func (v *View) Freeing(f *Facts, freed map[ashlar.DiskID]uint64, keepsMargin fun
 		return u, ok
 	}
 	return &out
-}
-
-// PoolFits returns the replicated data of a pool, and the space for it with new settings. fits is false if that space
-// is too small, and the settings make matters worse.
-func (v *View) PoolFits(f *Facts, m *wire.SetPool) (data, space uint64, fits bool) {
-	i := slices.IndexFunc(v.Pools, func(p *Pool) bool { return p.Name == m.Name })
-	if i < 0 {
-		return 0, 0, true
-	}
-	old, next := v.Pools[i], *v.Pools[i]
-	if next.Replicas, next.Domain = cmp.Or(m.Replicas, old.Replicas), cmp.Or(m.Domain, old.Domain); m.Relabel {
-		next.Labels = m.Labels
-	}
-	own := map[ashlar.DiskID]uint64{}
-	for _, g := range v.Groups {
-		if g.Pool != old.ID {
-			continue
-		}
-		data += uint64(f.size(g.ID))
-		for _, m := range g.Members {
-			if m.State == ashlar.InSync {
-				own[m.Disk] += uint64(f.size(g.ID))
-			}
-		}
-	}
-	f = v.Freeing(f, own, nil)
-	before, replicasBefore := v.replicaSpace(f, old)
-	space, replicas := v.replicaSpace(f, &next)
-	return data, space, data <= space || replicas == 0 || space >= before && replicas <= replicasBefore
-}
-
-// replicaSpace returns how much data fits into the free space of a pool's disks, and with how many replicas.
-// A disk that has not reported counts as large enough.
-func (v *View) replicaSpace(f *Facts, p *Pool) (bytes uint64, replicas int) {
-	const plenty = 1 << 50
-	free, seen := map[domainKey]uint64{}, map[FileSystemID]bool{}
-	for _, id := range v.DiskIDs() {
-		if !v.usable(p, id) || seen[v.FileSystem(id)] {
-			continue
-		}
-		u, ok := f.usage(id)
-		if seen[v.FileSystem(id)] = true; !ok {
-			u.Free = plenty
-		}
-		free[v.domain(p, id)] += u.Free
-	}
-	replicas = min(int(p.Replicas), len(free))
-	return replicated(free, replicas), replicas
 }
 
 // followsSettings reports whether a group needs another replica only because its pool's settings have changed.

@@ -17,19 +17,6 @@ func newFilled(t *testing.T, data uint64) *grown {
 	return w
 }
 
-func TestOnlySettingsThatNeedMoreSpaceMustFit(t *testing.T) {
-	for _, test := range []struct {
-		data     uint64
-		replicas uint8
-		fits     bool
-	}{{85 * gib, 3, true}, {95 * gib, 3, false}, {145 * gib, 2, true}, {145 * gib, 1, true}} {
-		w := newFilled(t, test.data)
-		if data, space, fits := w.view().PoolFits(w.measured(), &wire.SetPool{Name: DefaultPool, Update: true, Replicas: test.replicas}); fits != test.fits {
-			t.Errorf("%+v: %d bytes of data have %d bytes of space", test, data, space)
-		}
-	}
-}
-
 func TestAdditionalReplicasStopBeforeTheyFillTheDisks(t *testing.T) {
 	w := newFilled(t, 120*gib)
 	if err := SetPool(&w.mem, &wire.SetPool{Name: DefaultPool, Update: true, Replicas: 3}); err != nil {
