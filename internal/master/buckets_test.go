@@ -49,7 +49,7 @@ func newS3Gateway(t *testing.T, masters int, tune func(*Config)) *s3Gateway {
 func (g *s3Gateway) lead() *leaderCore { return g.c.leader().master.core.Load() }
 
 func (g *s3Gateway) stage() ashlar.Inode {
-	var r wire.StagedFiles
+	var r wire.StageFilesReply
 	g.c.do(g.Conn, &wire.StageFiles{BucketRef: testBucket, Count: 1}, &r)
 	g.mu.Lock()
 	defer g.mu.Unlock()

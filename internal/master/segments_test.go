@@ -136,7 +136,7 @@ func TestUploadsGetSegmentsForTheDataThatTheyAnnounce(t *testing.T) {
 		c.do(conn, &wire.SetVolume{Name: "objects"}, new(wire.VolumeReply))
 		b := wire.BucketRef{Name: "bucket", ID: 1}
 		c.do(conn, &wire.CreateBucket{BucketRef: b, Volume: "objects", Path: "/b", NewDirectory: true}, nil)
-		var staged wire.StagedFiles
+		var staged wire.StageFilesReply
 		c.do(conn, &wire.StageFiles{BucketRef: b, Count: 1, Size: severalSegments}, &staged)
 		if l := staged.Files[0].Data.Layout; l.Limit != 0 || len(l.Segments) < 5 {
 			t.Errorf("the staged file has %+v", l)

@@ -24,7 +24,7 @@ import (
 const dataChanges = `CloneTemporary SetAttr Make Link Remove Rename SetXattr RemoveXattr Reserve Commit Commits Grow Accessed Journal JournalCommit
 	Replay ReserveInodes Clone CloneInto CloneTogether SetImageWriter SetLock SetName DelegateLocks ReturnLocks ReclaimLocks
 	TakeNFSClient ExpireNFSClient WatchVolume
-	StageFiles StageFilesIn PutObject DeleteObject ExpireObject SetObject SetObjectACL BeginUpload ClaimPart CommitPart AbortUpload ImportEntry ImportObject RestoreObject`
+	StageFiles PutObject DeleteObject ExpireObject SetObject SetObjectACL BeginUpload ClaimPart CommitPart AbortUpload ImportEntry ImportObject RestoreObject`
 
 func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -255,7 +255,6 @@ var messages = map[Kind]description{
 	424:  {func() Message { return new(BucketList) }, false},
 	425:  {func() Message { return new(DeleteBucketReply) }, false},
 	430:  {func() Message { return new(BucketObject) }, false},
-	431:  {func() Message { return new(StageFiles) }, true},
 	432:  {func() Message { return new(StagedFiles) }, false},
 	433:  {func() Message { return new(PutObject) }, true},
 	434:  {func() Message { return new(GetObject) }, false},
@@ -480,8 +479,8 @@ var messages = map[Kind]description{
 	1363: {func() Message { return new(ListDirectoryPools) }, false},
 	1364: {func() Message { return new(DirectoryPools) }, false},
 	1365: {func() Message { return new(ReleasePool) }, false},
-	1366: {func() Message { return new(StageFilesIn) }, true},
-	1367: {func() Message { return new(StagedFilesIn) }, false},
+	1366: {func() Message { return new(StageFiles) }, true},
+	1367: {func() Message { return new(StageFilesReply) }, false},
 	1391: {func() Message { return new(SetObjectACL) }, true},
 	1410: {func() Message { return new(GetEncryption) }, false},
 	1411: {func() Message { return new(EncryptionReport) }, false},
@@ -2513,18 +2512,6 @@ func (m *BucketObject) Fields(c *Codec) {
 	Blob(c, &m.PartTable, PartTableMax)
 }
 
-func (*StageFiles) Kind() Kind { return 431 }
-
-func (m *StageFiles) Fields(c *Codec) {
-	m.BucketRef.Fields(c)
-	U32(c, &m.Count)
-	U64(c, &m.Size)
-	Bool(c, &m.Wide)
-	U64(c, &m.Source)
-	U64(c, &m.Content)
-	Bool(c, &m.OfUpload)
-}
-
 func (*StagedFiles) Kind() Kind { return 432 }
 
 func (m *StagedFiles) Fields(c *Codec) {
@@ -4166,16 +4153,22 @@ func (m *ReleasePool) Fields(c *Codec) {
 	Text(c, &m.Name, nameMax)
 }
 
-func (*StageFilesIn) Kind() Kind { return 1366 }
+func (*StageFiles) Kind() Kind { return 1366 }
 
-func (m *StageFilesIn) Fields(c *Codec) {
-	m.StageFiles.Fields(c)
+func (m *StageFiles) Fields(c *Codec) {
+	m.BucketRef.Fields(c)
+	U32(c, &m.Count)
+	U64(c, &m.Size)
+	Bool(c, &m.Wide)
+	U64(c, &m.Source)
+	U64(c, &m.Content)
+	Bool(c, &m.OfUpload)
 	Text(c, &m.Directory, KeyMax)
 }
 
-func (*StagedFilesIn) Kind() Kind { return 1367 }
+func (*StageFilesReply) Kind() Kind { return 1367 }
 
-func (m *StagedFilesIn) Fields(c *Codec) {
+func (m *StageFilesReply) Fields(c *Codec) {
 	m.StagedFiles.Fields(c)
 	Bool(c, &m.SeveralPools)
 }

@@ -330,24 +330,6 @@ type ReleasePool struct {
 	Name string `wire:"nameMax"`
 }
 
-// StageFilesIn is StageFiles in the pool of one of the bucket's directories. Answer: StagedFilesIn.
-//
-//wire:message 1366 change
-type StageFilesIn struct {
-	StageFiles
-	// Directory is an object key up to and including its last slash. The directory need not exist.
-	Directory string `wire:"KeyMax"`
-}
-
-// StagedFilesIn is the reply to StageFilesIn.
-//
-//wire:message 1367
-type StagedFilesIn struct {
-	StagedFiles
-	// SeveralPools says that other directories may have another pool.
-	SeveralPools bool
-}
-
 // Messages that add, replace and release the disks of a running node.
 // docs/internals/protocol/cluster.md describes their use.
 

@@ -152,9 +152,9 @@ func (m *BucketObject) summary(c *Codec) {
 }
 
 // StageFiles creates files without names, which the session has open until it passes them to
-// PutObject or CommitPart, or releases them. The reply is StagedFiles.
+// PutObject or CommitPart, or releases them. The reply is StageFilesReply.
 //
-//wire:message 431 change
+//wire:message 1366 change
 type StageFiles struct {
 	BucketRef
 	// Count is the most files to create. A quota may allow fewer.
@@ -168,6 +168,18 @@ type StageFiles struct {
 	Source   ashlar.Inode
 	Content  uint64
 	OfUpload bool
+	// Directory selects the pool of the files. It is an object key up to and including its last slash,
+	// and need not exist.
+	Directory string `wire:"KeyMax"`
+}
+
+// StageFilesReply is the reply to StageFiles.
+//
+//wire:message 1367
+type StageFilesReply struct {
+	StagedFiles
+	// SeveralPools says that other directories may have another pool.
+	SeveralPools bool
 }
 
 // StagedFile is a file without a name.
@@ -176,7 +188,8 @@ type StagedFile struct {
 	Data  Object
 }
 
-// StagedFiles is the reply to StageFiles. Hint, UID and GID are for the headers of chunks.
+// StagedFiles lists staged files. Hint, UID and GID are for the headers of chunks. It has a kind
+// because the stored result of a session may consist of it alone.
 //
 //wire:message 432
 type StagedFiles struct {

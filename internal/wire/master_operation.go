@@ -77,9 +77,7 @@ func Unnamed(body, reply Message) (inodes []ashlar.Inode) {
 		} else if _, ok := body.(*CloneTemporary); ok && r.Attr.Inode != 0 {
 			inodes = append(inodes, r.Attr.Inode)
 		}
-	case *StagedFilesIn:
-		return Unnamed(body, &r.StagedFiles)
-	case *StagedFiles:
+	case *StageFilesReply:
 		for _, f := range r.Files {
 			inodes = append(inodes, f.Inode)
 		}

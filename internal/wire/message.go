@@ -32,7 +32,7 @@
 // append fields whose tags begin with "optional". A receiver skips the fields that it does not know, and
 // leaves those that it does not get at zero. A field that must not be ignored needs a [Capability].
 //
-// When you delete a message, reserve its number with a constant of type [Kind].
+// When you delete such a message, reserve its number with a constant of type [Kind].
 //
 // The messages below 2000 have a fixed layout. Do not use extensible types in stored records, because
 // a node that rewrites a record would drop its unknown fields.

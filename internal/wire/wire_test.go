@@ -108,7 +108,7 @@ func normal(m Message) {
 	case *ObjectPage:
 		o := &m.Objects[0]
 		o.Inode, o.Content, o.Data, o.PartTable = 0, 0, Object{}, nil
-	case *StagedFilesIn:
+	case *StageFilesReply:
 		normal(&m.StagedFiles)
 	case *StagedFiles:
 		m.Files[0].Data.Layout.Segments = nil

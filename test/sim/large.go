@@ -99,7 +99,7 @@ func (w *worker) openLarge(ctx context.Context, fs *file.FS, name string) (*file
 		h, _, err := fs.Create(ctx, cred, &wire.Make{Parent: w.c.archive, Name: name, Mode: 0o666, Exclusive: true}, file.Write)
 		return h, err
 	}
-	var staged wire.StagedFiles
+	var staged wire.StageFilesReply
 	if err := w.conn.Do(ctx, cred, &wire.StageFiles{BucketRef: largeBucket, Count: 1, Wide: true}, &staged); err != nil {
 		return nil, err
 	}

@@ -296,7 +296,7 @@ func TestACopyDoesNotShareDataWithAnotherPool(t *testing.T) {
 
 	bucket := wire.BucketRef{Name: "b", ID: 7}
 	w.Must(&wire.CreateBucket{BucketRef: bucket, Volume: "v", Path: "/b"})
-	staged := w.Must(&wire.StageFiles{BucketRef: bucket, Count: 1, Size: 20 * ashlar.ChunkSizeFile}).(*wire.StagedFiles)
+	staged := w.Must(&wire.StageFiles{BucketRef: bucket, Count: 1, Size: 20 * ashlar.ChunkSizeFile}).(*wire.StageFilesReply)
 	w.wantLayoutIn("an object", staged.Files[0].Data.Layout, poolSafe)
 	w.wantIn("an upload", w.Must(&wire.BeginUpload{BucketRef: bucket, Key: "k"}).(*wire.Upload).ID, poolSafe)
 	version := w.Must(&wire.GetAttr{Inode: source}).(*wire.Entry).Attr.Version

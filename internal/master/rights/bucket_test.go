@@ -14,7 +14,7 @@ func TestAKeyGetsNoWriteGrantForAStagedOrLockedFile(t *testing.T) {
 	w, keyRing := newWorld(t), trusttest.New(t, nil).Node("n1")
 	h, ref := w.key(wire.Rights{}), wire.BucketRef{Name: "b", ID: 1}
 	w.must(nil, &wire.CreateBucket{BucketRef: ref, Volume: "ours", Settings: wire.BucketSettings{Versioning: wire.VersioningEnabled, ObjectLock: true}})
-	files := w.must(nil, &wire.StageFiles{BucketRef: ref, Count: 2}).(*wire.StagedFiles).Files
+	files := w.must(nil, &wire.StageFiles{BucketRef: ref, Count: 2}).(*wire.StageFilesReply).Files
 	locked, staged := files[0].Inode, files[1].Inode
 	w.must(nil, &wire.PutObject{BucketRef: ref, Key: "locked", Inode: locked, Size: 5, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}})
 	for _, m := range []wire.Message{

@@ -58,9 +58,9 @@ func (s *Staged) Discard() {
 // stageFiles creates staged files in the pool of a directory. It waits for the reply as long as the
 // session lasts, because the masters keep the files until the session releases them.
 func (b *Bucket) stageFiles(dir string, m *wire.StageFiles) ([]*file, error) {
-	m.BucketRef = b.ref
-	var r wire.StagedFilesIn
-	err := b.s.do(b.s.ctx, b.cred, &wire.StageFilesIn{StageFiles: *m, Directory: dir}, &r)
+	m.BucketRef, m.Directory = b.ref, dir
+	var r wire.StageFilesReply
+	err := b.s.do(b.s.ctx, b.cred, m, &r)
 	if err != nil {
 		if b.s.ctx.Err() != nil {
 			err = ashlar.E("stage files", ashlar.NoSession, "", err)

@@ -117,7 +117,7 @@ func (b *Bucket) stage(ctx context.Context, m *wire.PutObject, r *rand.Rand) err
 	if err := do(ctx, b.Objects, &wire.GetAttr{Inode: info.Sys().(*ashlar.Attr).Inode}, &source); err != nil {
 		return err
 	}
-	var staged wire.StagedFiles
+	var staged wire.StageFilesReply
 	if err := do(ctx, b.Objects, &wire.StageFiles{BucketRef: m.BucketRef, Count: 1, Source: source.Attr.Inode, Content: source.Attr.Version}, &staged); err != nil {
 		return err
 	}

@@ -138,7 +138,7 @@ func TestOldVersionsCountForTheirBucket(t *testing.T) {
 		ref := wire.BucketRef{Name: "b", ID: 7}
 		w.do(&wire.CreateBucket{BucketRef: ref, Volume: "v", Path: "/b", NewDirectory: true, Settings: wire.BucketSettings{Versioning: wire.VersioningEnabled}})
 		stage := func(size uint64) ashlar.Inode {
-			f := w.do(&wire.StageFiles{BucketRef: ref, Count: 1, Size: size}).(*wire.StagedFiles).Files[0]
+			f := w.do(&wire.StageFiles{BucketRef: ref, Count: 1, Size: size}).(*wire.StageFilesReply).Files[0]
 			w.store(f.Data.Layer, 0, size)
 			return f.Inode
 		}

@@ -114,8 +114,6 @@ func Dispatch(o *namespace.Op, body wire.Message) (reply wire.Message, handled b
 		reply, err = inBucket(o, "delete bucket", &m.BucketRef, m, (*bucketOp).deleteBucket)
 	case *wire.StageFiles:
 		reply, err = inBucket(o, "stage files", &m.BucketRef, m, (*bucketOp).stageFiles)
-	case *wire.StageFilesIn:
-		reply, err = inBucket(o, "stage files", &m.BucketRef, m, (*bucketOp).stageFilesIn)
 	case *wire.PutObject:
 		reply, err = inBucket(o, "put object", &m.BucketRef, m, (*bucketOp).putObject)
 	case *wire.GetObject:

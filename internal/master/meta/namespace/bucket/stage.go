@@ -11,29 +11,15 @@ import (
 // client that guesses its number can get a write grant or an exclusive lease for it.
 
 // stageFiles evaluates wire.StageFiles.
-func (b *bucketOp) stageFiles(m *wire.StageFiles) (*wire.StagedFiles, error) {
-	return b.stageFor(b.root, m)
-}
-
-// stageFilesIn evaluates wire.StageFilesIn.
-func (b *bucketOp) stageFilesIn(m *wire.StageFilesIn) (*wire.StagedFilesIn, error) {
-	dir, several := b.root, b.ns.SeveralPools(b.Volume) != nil
+func (b *bucketOp) stageFiles(m *wire.StageFiles) (*wire.StageFilesReply, error) {
+	poolDir, several := b.root, b.ns.SeveralPools(b.Volume) != nil
 	if several && m.Directory != "" {
 		s, err := b.resolve(m.Directory)
 		if err != nil {
 			return nil, err
 		}
-		dir = s.dir()
+		poolDir = s.dir()
 	}
-	files, err := b.stageFor(dir, &m.StageFiles)
-	if err != nil {
-		return nil, err
-	}
-	return &wire.StagedFilesIn{StagedFiles: *files, SeveralPools: several}, nil
-}
-
-// stageFor creates staged files in the pool of a directory.
-func (b *bucketOp) stageFor(poolDir *namespace.Inode, m *wire.StageFiles) (*wire.StagedFiles, error) {
 	switch {
 	case m.Count == 0 || m.Count > wire.StageMax || m.Source != 0 && m.Count != 1:
 		return nil, b.ns.Reject(ashlar.Invalid, "the number of temporary upload files requested is out of range; this is a bug in the client")
@@ -45,7 +31,7 @@ func (b *bucketOp) stageFor(poolDir *namespace.Inode, m *wire.StageFiles) (*wire
 	if err := b.ns.CheckQuotas(b.root, int64(m.Size)); err != nil {
 		return nil, err
 	}
-	out := &wire.StagedFiles{Hint: namespace.FullPath(b.ns.Tx, b.Root), UID: b.ns.Cred.UID, GID: b.ns.Cred.GID}
+	out := wire.StagedFiles{Hint: namespace.FullPath(b.ns.Tx, b.Root), UID: b.ns.Cred.UID, GID: b.ns.Cred.GID}
 	for range m.Count {
 		i, err := b.ns.NewUnnamedDataFile(b.root, poolDir)
 		if ashlar.KindOf(err) == ashlar.Quota && len(out.Files) > 0 {
@@ -60,7 +46,7 @@ func (b *bucketOp) stageFor(poolDir *namespace.Inode, m *wire.StageFiles) (*wire
 		out.Files = append(out.Files, wire.StagedFile{Inode: i.Attr.Inode, Data: i.Object})
 	}
 	b.ns.Log(b.ns.Name).Inode(out.Files[0].Inode).Text("count").Number(uint64(len(out.Files)))
-	return out, nil
+	return &wire.StageFilesReply{StagedFiles: out, SeveralPools: several}, nil
 }
 
 func (b *bucketOp) stage(i *namespace.Inode, m *wire.StageFiles) error {

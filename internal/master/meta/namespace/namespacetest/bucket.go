@@ -117,7 +117,7 @@ func (w *BucketWorld) Stage(size uint64) ashlar.Inode {
 		w.Fatalf("%v", err)
 	}
 	w.History = w.History[:len(w.History)-1]
-	return r.(*wire.StagedFiles).Files[0].Inode
+	return r.(*wire.StageFilesReply).Files[0].Inode
 }
 
 // Put stores an object.
@@ -213,7 +213,7 @@ func (w *BucketWorld) BeginUpload(name string) (ref wire.UploadRef, ok bool) {
 func (w *BucketWorld) CompletionOf(ref wire.UploadRef, size uint64) *wire.PutObject {
 	put := w.PutOf(ref.Key, 0)
 	staged := w.Must(&wire.StageFiles{BucketRef: w.Ref, Count: 1, Size: size, Source: ref.Upload, OfUpload: true, Wide: true})
-	put.Inode, put.Size, put.Info.Upload = staged.(*wire.StagedFiles).Files[0].Inode, size, ref.Upload
+	put.Inode, put.Size, put.Info.Upload = staged.(*wire.StageFilesReply).Files[0].Inode, size, ref.Upload
 	put.Info.Parts, put.PartTable = 1, []byte("parts")
 	put.Revision = w.Must(&wire.ListParts{UploadRef: ref}).(*wire.Upload).Revision
 	return put
