@@ -1,6 +1,11 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"math"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 // Limits of this conversation.
 const (
@@ -57,58 +62,23 @@ func (m *Journal) Fields(c *Codec) {
 	})
 }
 
-// Which operation a Journaled is, as the first byte of its body.
-const (
-	journalMake uint8 = iota
-	journalRemove
-	journalRename
-	journalSetAttr
-	journalLink // this and those below only of leaders that say so: GetJournalKinds
-	journalSetXattr
-	journalRemoveXattr
-	journalOther
-)
+// journalBodies lists the changes that a journal may contain. The body of a Journaled begins with its index here.
+var journalBodies = []Kind{
+	new(Make).Kind(), new(Remove).Kind(), new(Rename).Kind(), new(SetAttr).Kind(),
+	new(Link).Kind(), new(SetXattr).Kind(), new(RemoveXattr).Kind(),
+}
 
 func (m *Journaled) body(c *Codec) {
-	which := journalOther
-	switch m.Body.(type) {
-	case *Make:
-		which = journalMake
-	case *Remove:
-		which = journalRemove
-	case *Rename:
-		which = journalRename
-	case *SetAttr:
-		which = journalSetAttr
-	case *Link:
-		which = journalLink
-	case *SetXattr:
-		which = journalSetXattr
-	case *RemoveXattr:
-		which = journalRemoveXattr
+	index := uint8(math.MaxUint8)
+	if m.Body != nil {
+		index = uint8(slices.Index(journalBodies, m.Body.Kind()))
 	}
-	U8(c, &which)
-	if c.reading {
-		switch which {
-		case journalMake:
-			m.Body = new(Make)
-		case journalRemove:
-			m.Body = new(Remove)
-		case journalRename:
-			m.Body = new(Rename)
-		case journalSetAttr:
-			m.Body = new(SetAttr)
-		case journalLink:
-			m.Body = new(Link)
-		case journalSetXattr:
-			m.Body = new(SetXattr)
-		case journalRemoveXattr:
-			m.Body = new(RemoveXattr)
-		}
-	}
-	if which >= journalOther {
-		c.Fail("change %d has type %T, which is not allowed in a journal", which, m.Body)
+	if U8(c, &index); int(index) >= len(journalBodies) {
+		c.Fail("change %d has type %T, which is not allowed in a journal", index, m.Body)
 		return
+	}
+	if c.reading {
+		m.Body = New(journalBodies[index])
 	}
 	m.Body.Fields(c)
 }

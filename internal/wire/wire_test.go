@@ -228,7 +228,7 @@ func TestAJournalHasChangesOfNamesAndAttributesOnly(t *testing.T) {
 		t.Error("one with data is sent")
 	}
 	b, _ := Encode(nil, &Journal{List: []Journaled{{Body: &Remove{}}}})
-	b[4+8+4+4+8+8+8] = journalOther
+	b[4+8+4+4+8+8+8] = uint8(len(journalBodies))
 	if Decode(b, new(Journal)) == nil {
 		t.Error("an unknown change is taken in")
 	}

@@ -24,10 +24,7 @@ func (o *Op) clone(m *wire.Clone) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if special(m.Name) {
-		return nil, o.Fail(ashlar.Exist, m.Name)
-	}
-	if err := o.CheckName(m.Name); err != nil {
+	if err := o.checkNewName(m.Name); err != nil {
 		return nil, err
 	}
 	if src.Volume != dir.Volume {

@@ -310,6 +310,14 @@ func (o *Op) CheckName(name string) error {
 	return nil
 }
 
+// checkNewName is CheckName for a name to be created. "." and ".." exist already.
+func (o *Op) checkNewName(name string) error {
+	if special(name) {
+		return o.Fail(ashlar.Exist, name)
+	}
+	return o.CheckName(name)
+}
+
 // special tells whether a name is "." or "..".
 func special(name string) bool { return name == "." || name == ".." }
 

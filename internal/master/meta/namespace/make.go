@@ -25,10 +25,7 @@ func (o *Op) make(m *wire.Make) (wire.Message, error) {
 	if m.Unnamed {
 		return o.makeUnnamed(m, dir)
 	}
-	if special(m.Name) {
-		return nil, o.Fail(ashlar.Exist, m.Name)
-	}
-	if err := o.CheckName(m.Name); err != nil {
+	if err := o.checkNewName(m.Name); err != nil {
 		return nil, err
 	}
 	d, ok, err := o.Find(dir, m.Name)
@@ -208,10 +205,7 @@ func (o *Op) link(m *wire.Link) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if special(m.Name) {
-		return nil, o.Fail(ashlar.Exist, m.Name)
-	}
-	if err := o.CheckName(m.Name); err != nil {
+	if err := o.checkNewName(m.Name); err != nil {
 		return nil, err
 	}
 	if _, ok, err := o.Find(dir, m.Name); err != nil {

@@ -15,6 +15,19 @@ func (o *Op) Find(dir *Inode, name string) (d Dentry, ok bool, err error) {
 	return *r, ok, err
 }
 
+// findExisting reads the dentry and the inode of a name that must exist.
+func (o *Op) findExisting(dir *Inode, name string) (Dentry, *Inode, error) {
+	d, ok, err := o.Find(dir, name)
+	if err != nil {
+		return d, nil, err
+	}
+	if !ok {
+		return d, nil, o.Fail(ashlar.NotExist, name)
+	}
+	i, err := o.Child(d.Inode)
+	return d, i, err
+}
+
 // Child reads an inode that a directory entry or an index refers to. A missing one is ashlar.Corrupt (N-2).
 func (o *Op) Child(ino ashlar.Inode) (*Inode, error) {
 	i, err := o.Inode(ino)

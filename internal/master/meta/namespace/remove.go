@@ -26,14 +26,7 @@ func (o *Op) remove(m *wire.Remove) (wire.Message, error) {
 	if err := o.CheckName(m.Name); err != nil {
 		return nil, err
 	}
-	d, ok, err := o.Find(dir, m.Name)
-	if err != nil {
-		return nil, err
-	}
-	if !ok {
-		return nil, o.Fail(ashlar.NotExist, m.Name)
-	}
-	i, err := o.Child(d.Inode)
+	d, i, err := o.findExisting(dir, m.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -110,12 +110,7 @@ func (o *Op) renameDirs(v *move) (err error) {
 func (o *Op) renameNames(v *move) error {
 	var ok bool
 	var err error
-	if v.fromD, ok, err = o.Find(v.oldDir, v.OldName); err != nil {
-		return err
-	} else if !ok {
-		return o.Fail(ashlar.NotExist, v.OldName)
-	}
-	if v.from, err = o.Child(v.fromD.Inode); err != nil {
+	if v.fromD, v.from, err = o.findExisting(v.oldDir, v.OldName); err != nil {
 		return err
 	}
 	if v.toD, ok, err = o.Find(v.newDir, v.NewName); err != nil {
