@@ -184,7 +184,7 @@ func (o *Op) Count(i *Inode, sign int64) {
 // countNew counts the inode that newInode is about to make in a directory.
 func (o *Op) countNew(dir *Inode) error {
 	o.UseVolumeOf(dir)
-	return o.chargeAll(&ashlar.Attr{Inode: o.given, Project: dir.Attr.Project, UID: o.Cred.UID, GID: o.GroupIn(dir)}, 1, 0)
+	return o.chargeAll(&ashlar.Attr{Inode: o.given, Project: dir.Attr.Project, UID: o.Cred.UID, GID: o.groupIn(dir)}, 1, 0)
 }
 
 // countGone counts an inode that is removed.

@@ -80,9 +80,9 @@ func (o *Op) setACL(i *Inode, name string, value []byte, killSetgid bool) (chang
 	return true, nil
 }
 
-// InheritACL gives a new inode the lists that its directory has for it, and
+// inheritACL gives a new inode the lists that its directory has for it, and
 // takes the umask from its mode if there are none.
-func (o *Op) InheritACL(i *Inode, dir *Inode, umask uint16) error {
+func (o *Op) inheritACL(i *Inode, dir *Inode, umask uint16) error {
 	if i.Attr.Type == ashlar.TypeSymlink {
 		return nil
 	}

@@ -29,7 +29,7 @@
 //	names        CheckName, AddLink, DropLink, RemoveLink, AddUnique, MakeDirectory, RemoveDirectory
 //	lifetime     NewUnnamedFile, NewUnnamedDataFile, CloneUnnamed, Release, Destroy
 //	access       CheckAccess, CheckCreate, CheckDelete, IsRoot, Owns, PermissionsOf, PermissionsOverS3, ACLOverS3
-//	permissions  Chown, ChownIfFits, GroupIn, StoreACL, InheritACL, HideLike
+//	permissions  Chown, ChownIfFits, InheritPermissions, StoreACL, HideLike
 //	object lock  ProtectionOf, SetProtection, CheckUnlocked, RevokeGrants, NeedVersionFreeze
 //	data         CheckSize, SetSize, Resize, ExtendUpload, CloneData, UsesLostGroup
 //	quotas       UseVolumeOf, Count, ChargeTo, CheckQuotas, HasQuota, RestoreQuota, MarkForRecount

@@ -96,7 +96,7 @@ func (o *Op) Put(i *Inode) {
 	o.SetKey(key.Inode(i.Attr.Inode), key.EncodeSize(i, 160))
 }
 
-// PutHidden is put for an inode that the reply must not show.
+// PutHidden is Put for an inode that the reply must not show.
 func (o *Op) PutHidden(i *Inode) {
 	o.Put(i)
 	o.changed = o.changed[:len(o.changed)-1]

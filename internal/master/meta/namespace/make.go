@@ -143,8 +143,8 @@ func (o *Op) checkMake(m *wire.Make, dir *Inode) error {
 	return nil
 }
 
-// GroupIn returns the group of the caller's new inodes in a directory.
-func (o *Op) GroupIn(dir *Inode) uint32 {
+// groupIn returns the group of the caller's new inodes in a directory.
+func (o *Op) groupIn(dir *Inode) uint32 {
 	if dir.Attr.Mode&ashlar.ModeSetgid != 0 {
 		return dir.Attr.GID
 	}
@@ -157,7 +157,7 @@ func (o *Op) newInode(m *wire.Make, dir *Inode, vol *Volume) (*Inode, error) {
 	now := o.Env.Now
 	i := o.record()
 	*i = Inode{Volume: dir.Volume, Attr: ashlar.Attr{
-		Gen: 1, Type: m.Type, Mode: m.Mode & ashlar.ModeMask, Nlink: 1, UID: o.Cred.UID, GID: o.GroupIn(dir),
+		Gen: 1, Type: m.Type, Mode: m.Mode & ashlar.ModeMask, Nlink: 1, UID: o.Cred.UID, GID: o.groupIn(dir),
 		Atime: now, Mtime: now, Ctime: now, Btime: now, Project: dir.Attr.Project, Version: 1,
 	}}
 	a := &i.Attr
@@ -191,7 +191,7 @@ func (o *Op) newInode(m *wire.Make, dir *Inode, vol *Volume) (*Inode, error) {
 	case ashlar.TypeChar, ashlar.TypeBlock:
 		a.Rdev = m.Rdev
 	}
-	return i, o.InheritACL(i, dir, m.Umask)
+	return i, o.inheritACL(i, dir, m.Umask)
 }
 
 // link evaluates wire.Link.

@@ -166,7 +166,7 @@ func (o *Op) Chown(i *Inode, uid, gid uint32) {
 	o.owners().addToOwners(&i.Attr, 1, BytesOf(i))
 }
 
-// ChownIfFits is checkTransfer and transfer.
+// ChownIfFits is Chown, but fails if the inode would exceed a quota of its new user or group.
 func (o *Op) ChownIfFits(i *Inode, uid, gid uint32) error {
 	err := o.owners().checkTransfer(i, uid, gid, BytesOf(i))
 	if err == nil {

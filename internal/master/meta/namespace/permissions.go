@@ -62,6 +62,16 @@ func (p Permissions) ProtectedBy(other Permissions) bool {
 	return other.Mode&enter == 0 || other.GID == p.GID && other.Mode&enter&^p.Mode == 0 && slices.Equal(other.ACL, p.ACL)
 }
 
+// InheritPermissions gives a file without a name the owner, the mode and the ACL that it would have if the caller had
+// created it in dir. The caller writes the inode.
+func (o *Op) InheritPermissions(i, dir *Inode, mode, umask uint16) error {
+	if err := o.ChownIfFits(i, o.Cred.UID, o.groupIn(dir)); err != nil {
+		return err
+	}
+	i.Attr.Mode = mode
+	return o.inheritACL(i, dir, umask)
+}
+
 // HideLike closes a file to the users who cannot read another file. The caller writes the inode.
 func (o *Op) HideLike(i *Inode, source Permissions) error {
 	mode := o.PermissionsOf(i).OfOthers().HiddenLike(source.OfOthers())

@@ -64,22 +64,15 @@ func (b *bucketOp) restrictionsOfSource(ino ashlar.Inode) restrictions {
 
 // inherit gives the file of a new object in dir its owner, mode and ACLs. The caller writes the inode.
 func (b *bucketOp) inherit(i, dir *namespace.Inode, h inheritance) error {
-	uid, gid := b.ns.Cred.UID, b.ns.GroupIn(dir)
 	if h.replaced != nil {
-		uid, gid = h.replaced.UID, h.replaced.GID
-	}
-	if err := b.ns.ChownIfFits(i, uid, gid); err != nil {
-		return err
-	}
-	if h.replaced != nil {
+		if err := b.ns.ChownIfFits(i, h.replaced.UID, h.replaced.GID); err != nil {
+			return err
+		}
 		i.Attr.Mode = h.replaced.Mode
 		b.ns.StoreACL(i, acl.Access, h.replaced.OfOthers().ACL)
 		b.ns.ReplaceXattr(i, acl.Windows, h.windowsACL)
-	} else {
-		i.Attr.Mode = objectMode
-		if err := b.ns.InheritACL(i, dir, objectUmask); err != nil {
-			return err
-		}
+	} else if err := b.ns.InheritPermissions(i, dir, objectMode, objectUmask); err != nil {
+		return err
 	}
 	return b.restrict(i, h.sources, nil)
 }
