@@ -47,7 +47,7 @@ func putEntries(list ...wire.NFSEntry) *wire.PutNFSEntries {
 func (c *cluster) busy(conn *masterconn.Conn, name string) {
 	c.t.Helper()
 	if err := conn.Do(c.ctx(), root, &wire.TakeNFSClient{At: "192.0.2.1", Name: name}, &wire.NFSClient{}); !errors.Is(err, ashlar.Busy) {
-		c.t.Fatalf("a tenant that has a host is taken: %v", err)
+		c.t.Fatalf("an NFS client was taken from its gateway: %v", err)
 	}
 }
 
@@ -65,7 +65,7 @@ func (c *cluster) free(conn *masterconn.Conn, id ashlar.SessionID) <-chan error 
 }
 
 // I-7, T-1.
-func TestATenantPassesOnOnceItsHostIsFenced(t *testing.T) {
+func TestAnNFSClientMovesOnceItsGatewayIsFenced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
@@ -100,7 +100,7 @@ func TestATenantPassesOnOnceItsHostIsFenced(t *testing.T) {
 }
 
 // T-1, T-3.
-func TestAHostIsAskedForItsTenant(t *testing.T) {
+func TestAGatewayIsAskedForItsNFSClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
@@ -128,7 +128,7 @@ func TestAHostIsAskedForItsTenant(t *testing.T) {
 	})
 }
 
-func TestTenantsThatNobodyTakesGo(t *testing.T) {
+func TestNFSClientsWithoutAGatewayAreRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
@@ -153,7 +153,7 @@ func TestTenantsThatNobodyTakesGo(t *testing.T) {
 		advance(nfs.LeaseTime - time.Second)
 		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
 		if !there() || f.Attr.Flags&ashlar.Denied == 0 {
-			t.Fatal("what a tenant has open is gone, or denies nothing")
+			t.Fatal("the open file of an NFS client is gone, or denies nothing")
 		}
 		advance(4 * nfs.SweepEvery)
 		ended(t, "the waiter", waiting)

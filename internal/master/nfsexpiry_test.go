@@ -63,27 +63,27 @@ func TestAnExpiredClientGoesWhenAnotherWantsWhatItHolds(t *testing.T) {
 			},
 		}
 		var files []ashlar.Inode
-		var tenants []*hosted
+		var clients []*hosted
 		for n := range len(wants) + 1 {
 			var e wire.Entry
 			name := string(rune('a' + n))
 			c.do(host, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile}, &e)
-			files, tenants = append(files, e.Attr.Inode), append(tenants, c.lapsed(host, name, e.Attr.Inode))
+			files, clients = append(files, e.Attr.Inode), append(clients, c.lapsed(host, name, e.Attr.Inode))
 		}
 		c.kill(c.leader().name)
 		for n, want := range wants {
-			if !want(files[n]) || tenants[n].comesBack() {
-				t.Errorf("request %d was refused, or the lapsed tenant is still there", n)
+			if !want(files[n]) || clients[n].comesBack() {
+				t.Errorf("request %d was refused, or the expired client is still there", n)
 			}
 		}
 		advance(nfs.SweepEvery + time.Second)
-		if unwanted := len(wants); !tenants[unwanted].comesBack() || c.set(mount, whole(files[unwanted], wire.Shared)) {
-			t.Error("a tenant lost a lock that nobody wanted while it had lapsed")
+		if unwanted := len(wants); !clients[unwanted].comesBack() || c.set(mount, whole(files[unwanted], wire.Shared)) {
+			t.Error("an expired client lost a lock that no request wanted")
 		}
 	})
 }
 
-func TestARequestThatAlreadyWaitsGetsTheLockOfATenantThatLapses(t *testing.T) {
+func TestARequestThatAlreadyWaitsGetsTheLockOfAClientThatExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
@@ -110,7 +110,7 @@ func TestAnExpiredClientIsRemovedAfterADay(t *testing.T) {
 		})
 		advance(nfs.SweepEvery + time.Second)
 		if old.comesBack() || !recent.comesBack() {
-			t.Error("the sweep removed the wrong tenant")
+			t.Error("the sweep removed the wrong client")
 		}
 	})
 }

@@ -15,7 +15,7 @@ func AsExpiredHolder(err error) *lock.ExpiredHolder {
 }
 
 // OpensOf returns the opens that an operation makes or tests. The caller removes their expired
-// rivals (tenant.Table.ExpiredRivals) before it evaluates the operation.
+// rivals (nfsclient.Table.ExpiredRivals) before it evaluates the operation.
 func OpensOf(body wire.Message) (opens []wire.NFSEntry) {
 	switch m := body.(type) {
 	case *wire.TestShare:

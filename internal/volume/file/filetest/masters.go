@@ -239,7 +239,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 	return r, nil
 }
 
-// evaluatePastExpired evaluates an operation, and removes the lapsed tenants in its way. c.mu must be held.
+// evaluatePastExpired evaluates an operation, and removes the expired NFS clients in its way. c.mu must be held.
 func (c *Cluster) evaluatePastExpired(env *meta.Env, o *wire.Operation) (wire.Message, error) {
 	expired, err := meta.NFSClients(&c.tx).ExpiredRivals(o.For.ID, meta.OpensOf(o.Body))
 	for err == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Acting is a session that acts for a tenant.
+// Acting is a session that acts for an NFS client.
 type Acting struct {
 	Gateway ashlar.SessionID
 	wire.OnBehalf
@@ -15,13 +15,13 @@ type Acting struct {
 
 type actingKey struct{}
 
-// For returns a context under which changes are a tenant's, through whichever floors they pass. No later
-// session makes them: the tenant may have had another host between (I-7).
+// For returns a context whose changes are made for an NFS client. A later session does not retry them,
+// because another gateway may have served the client in between (I-7).
 func For(ctx context.Context, a *Acting) context.Context {
 	return context.WithValue(ctx, actingKey{}, a)
 }
 
-// ActingIn returns what a context was given by For, nil if nothing.
+// ActingIn returns the Acting that For has stored in a context, or nil.
 func ActingIn(ctx context.Context) *Acting {
 	a, _ := ctx.Value(actingKey{}).(*Acting)
 	return a
