@@ -29,8 +29,9 @@ func (r *Run) catchUp(i *namespace.Inode) {
 	switch {
 	case i.LayerChanging, namespace.IsHolder(i):
 		r.report(i, i.Attr.Size, nil)
-	case r.isTemporary(i):
+	case r.isTemporary(i) && (l.touched() || !r.awaitsTrash(i)):
 		if l.present() && r.setAside(i) {
+			r.check(trash.OrphanTrashed(r.Meta, i))
 			r.replaceLayer(i, 0)
 		}
 	case len(rewritten) > 0 && i.Attr.Nlink > 0 && r.setAside(i):

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -70,6 +71,7 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		return
 	}
 	if r.isTemporary(i) {
+		r.check(trash.OrphanTrashed(r.Meta, i)) // its data moves to lost+found, or was deleted
 		if r.live(id, l) || i.LayerChanging {
 			r.protectSnapshots(i, 0)
 			r.replaceLayer(i, 0)

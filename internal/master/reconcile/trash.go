@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace/trash"
 )
@@ -27,4 +28,11 @@ func (r *Run) staysInTrash(i *namespace.Inode, l *layer) bool {
 	}
 	r.check(trash.OrphanTrashed(r.Meta, i))
 	return false
+}
+
+// awaitsTrash reports whether a temporary file was deleted while it was open, and has an entry in the trash.
+// It is trashed when the masters close it. A restore that takes its data away must remove the entry.
+func (r *Run) awaitsTrash(i *namespace.Inode) bool {
+	_, ok := r.Meta.Get(key.Trashed(i.Attr.Inode))
+	return ok
 }

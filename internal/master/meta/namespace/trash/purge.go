@@ -23,7 +23,8 @@ func emptyTrash(o *namespace.Op, m *wire.EmptyTrash) (wire.Message, error) {
 	})
 }
 
-// OrphanTrashed makes a trashed file an ordinary orphan, during a restore of the metadata.
+// OrphanTrashed removes the trash entry of a file without a name, if it has one, during a restore of the metadata.
+// The file is then an ordinary orphan.
 func OrphanTrashed(tx key.Tx, i *namespace.Inode) error {
 	o := namespace.OfflineOp(tx, 0)
 	if o.Trash().Remove(i) {
