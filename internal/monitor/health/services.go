@@ -90,7 +90,7 @@ func scheduleProblems(all []schedule.Info) (out []wire.Problem) {
 		next := "the schedule retries automatically"
 		if i.State == "late" {
 			next = "resolve any other problem, and wait for the snapshot; if the schedule is often late, add it again with --replace and a longer --every"
-		} else if i.State != "failed" {
+		} else if i.Warning != "" {
 			next = "add the schedule again with --replace and a shorter --keep"
 		}
 		if what := i.Problem(); what != "" {
