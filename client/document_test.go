@@ -26,7 +26,7 @@ func (m *documenting) Do(_ context.Context, _ ashlar.Cred, body, reply wire.Mess
 	if m.before != nil {
 		m.before(body)
 	}
-	r, _, _, err := document.Evaluate(&m.mem, body)
+	r, _, _, err := document.Evaluate(&m.mem, body, wire.LatestCapability)
 	m.mem.Commit()
 	if err != nil {
 		return err

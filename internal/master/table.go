@@ -82,9 +82,9 @@ func (l *leaderCore) Evaluate(ctx context.Context, by *rpc.Peer, o *wire.Operati
 		r := l.request(o)
 		eval := r.eval
 		r.eval = func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+			env = new(*env) // the whole batch shares env
+			env.Sender = by.Build.Capability
 			if adjust != nil {
-				own := *env // the whole batch shares env
-				env = &own
 				adjust(env)
 			}
 			addEvents := op.Audit(audit.ForS3Client(l.info.Events(tx, by), &by.Principal, o), &by.Principal, o)

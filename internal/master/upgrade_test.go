@@ -1,7 +1,6 @@
 package master
 
 import (
-	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -167,37 +165,37 @@ func TestAdviceDuringAnUpgradeNodeByNodeLeadsToAHealthyCluster(t *testing.T) {
 	})
 }
 
-func TestAClientOfThePreviousReleaseCannotDropARestriction(t *testing.T) {
+func TestAClientOfThePreviousReleaseCannotRemoveASettingOfThisRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		current := c.dial("current")
 		previous := c.dialConfig(masterconn.Config{RPC: c.previousRelease(wire.RoleClient, "previous"), Name: "previous"})
-		for _, test := range []struct {
-			name       string
-			record     any
-			restricted bool
-		}{
-			{"s3key/plain", admin.S3Key{Owner: "ops"}, false},
-			{"s3key/expiring", admin.S3Key{Expires: time.Now().Add(time.Hour)}, true},
-			{"s3key/reused", admin.S3Key{ReusesName: true}, true},
-			{"bucket/policy", admin.Bucket{PolicyKeys: []string{"KEY"}}, true},
-			{"smb/share/plain", admin.Share{}, false},
-			{"smb/share/team", admin.Share{Team: true}, true},
-			{"smb/share/only", admin.Share{SMBOnly: true}, true},
+		const unset, set, changed, removed = `{"a":1,"b":false}`, `{"a":1,"b":true}`, `{"a":2,"b":true}`, `{"a":1}`
+		type write struct {
+			by      *masterconn.Conn
+			value   string // empty deletes the record
+			refused bool
+		}
+		for name, writes := range map[string][]write{
+			"s3key/newer":       {{current, set, false}, {previous, removed, true}, {current, removed, false}},
+			"s3key/older":       {{previous, set, false}, {previous, removed, false}},
+			"smb/share/unset":   {{current, unset, false}, {previous, removed, false}},
+			"smb/share/known":   {{current, set, false}, {previous, changed, false}, {previous, removed, false}},
+			"bucket/rewritten":  {{previous, removed, false}, {current, set, false}, {previous, removed, true}},
+			"export/deleted":    {{current, set, false}, {previous, removed, true}, {previous, "", false}},
+			"image/pool/name":   {{current, set, false}, {previous, removed, false}},
+			"image-target/p/n/": {{current, set, false}, {previous, removed, false}},
+			"backup-state/job":  {{current, set, false}, {previous, removed, false}},
+			"of-a-program":      {{current, set, false}, {previous, removed, false}},
 		} {
-			value, err := json.Marshal(test.record)
-			if err != nil {
-				t.Fatal(err)
-			}
 			var stored wire.DocumentsReply
-			c.do(current, &wire.PutDocuments{Documents: []wire.Document{{Name: test.name, Value: value}}}, &stored)
-			drop := &wire.PutDocuments{Documents: []wire.Document{{Name: test.name, Version: stored.Revision, Value: []byte("{}")}}}
-			err = previous.Do(c.ctx(), root, drop, &stored)
-			if refused := err != nil && strings.Contains(err.Error(), "use release 0.16.0"); refused != test.restricted || !refused && err != nil {
-				t.Errorf("%s: got %v, want a refusal: %t", test.name, err, test.restricted)
-			} else if refused {
-				c.do(current, drop, &stored)
+			for n, w := range writes {
+				doc := wire.Document{Name: name, Version: stored.Revision, Value: []byte(w.value), Delete: w.value == ""}
+				err := w.by.Do(c.ctx(), root, &wire.PutDocuments{Documents: []wire.Document{doc}}, &stored)
+				if (err != nil) != w.refused || err != nil && !strings.Contains(err.Error(), "setting b, which a later release has stored; use release 0.16.0") {
+					t.Errorf("%s, write %d: got %v, want a refusal: %t", name, n, err, w.refused)
+				}
 			}
 		}
 	})

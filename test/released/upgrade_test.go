@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/release"
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -42,6 +43,7 @@ func TestRunningClientsSurviveTheUpgrade(t *testing.T) {
 
 	clients.stopAndVerify(present)
 	doUsualWork(old)
+	keepsNewerSettings(old, present)
 }
 
 // TestUpgradeNodeByNodeLosesNothing ignores the manual. The cluster serves while an old master leads.
@@ -183,4 +185,37 @@ func doUsualWork(f *harness.Fixture) {
 			f.T.Errorf("ashlar %s of the latest release: got %q and the error %v, want %q", step.command, out, err, step.want)
 		}
 	}
+}
+
+// keepsNewerSettings checks that the old command cannot remove the settings that it does not know, but can change the others.
+func keepsNewerSettings(old, present *harness.Fixture) {
+	site := filepath.Join(old.Dir, "site.toml")
+	old.Check(os.WriteFile(site, []byte("[trust]\nencrypt_data = false\n"), 0o644))
+	present.Ashlar("bucket", "create", "photos", "work:/photos")
+	present.Ashlar("key", "create", "owned", "--s3", "--bucket", "photos", "--owner", "ops")
+	old.Ashlar("key", "create", "plain", "--s3", "--bucket", "photos")
+	conn, err := admin.Connect(present.ClientFile())
+	present.Check(err)
+	defer conn.Close()
+	present.Check(admin.RelocateExports(present.Ctx, conn, func(all []admin.Export) []admin.Export { // as a gateway does
+		all[0].Directory = admin.ExportDirectory{Volume: 1, Inode: 1}
+		return all
+	}))
+	before := present.Ashlar("config", "export")
+	for command, want := range map[string]string{
+		"export add work:/dir --to 192.0.2.1": "would remove the setting directory",
+		"key set owned --read-only":           "would remove the setting owner",
+		"config apply --force " + site:        "turn off encryption in transit",
+	} {
+		if out, err := old.Try(strings.Fields(command)...); err == nil || !strings.Contains(out+err.Error(), want) {
+			old.T.Errorf("ashlar %s of the latest release: got %q and the error %v, want the refusal %q", command, out, err, want)
+		}
+	}
+	if after := present.Ashlar("config", "export"); after != before {
+		old.T.Errorf("the refused commands have changed the configuration from\n%s\nto\n%s", before, after)
+	}
+	old.Ashlar("key", "set", "plain", "--read-only")
+	old.Ashlar("key", "revoke", "owned")
+	present.Ashlar("image", "snapshot", "create", "base@second")
+	old.Ashlar("image", "snapshot", "delete", "base@second")
 }

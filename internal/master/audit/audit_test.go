@@ -48,7 +48,7 @@ func (s *fixture) put(host, name string, value any) {
 	}
 	m := &wire.PutDocuments{Documents: []wire.Document{{Name: name, Version: s.versions[name], Value: b, Delete: value == nil}}}
 	after := Documents(s.log(host), &s.holder, &wire.Operation{Body: m})
-	reply, _, _, err := document.Evaluate(&s.tx, m)
+	reply, _, _, err := document.Evaluate(&s.tx, m, wire.LatestCapability)
 	s.check(err)
 	s.versions[name] = reply.(*wire.DocumentsReply).Revision
 	s.check(after(reply))

@@ -108,6 +108,12 @@ func familyOf(name string) family {
 	return family{kind: wire.EventDocument, secret: true}
 }
 
+// IsConfiguration reports whether a record configures Ashlar. Other records hold the state of a service, or belong to a user's program.
+func IsConfiguration(name string) bool {
+	kind := familyOf(name).kind
+	return kind != "" && kind != wire.EventDocument
+}
+
 // change is that of one document.
 type change struct {
 	family

@@ -88,6 +88,8 @@ type Env struct {
 	Sealed uint64
 	// TrashRetention is as in namespace.Env.
 	TrashRetention int64
+	// Sender is the capability of the program that has sent an operation of the operation table.
+	Sender wire.Capability
 	// Locks is who waits for locks; nil for a read, which sees nobody wait.
 	Locks *lock.Queue
 	// Cluster evaluates what is not the namespace's: pools, disks, nodes,
@@ -170,11 +172,11 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	}
 	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By, Client: o.Client}
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {
-		return changeBucket(tx, &ns, &call)
+		return changeBucket(tx, &ns, &call, env.Sender)
 	}
 	switch m := o.Body.(type) {
 	case *wire.RestoreTrash: // it has many steps too, and may restore objects
-		return changeBucket(tx, &ns, &call)
+		return changeBucket(tx, &ns, &call, env.Sender)
 	case *wire.CheckBase:
 		return &wire.Empty{}, "", snapshot.CheckBase(tx, m)
 	case *wire.ReportRestore: // the operation table adds the event
@@ -193,7 +195,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	if reply, note, handled, err = evaluateLock(tx, env, o); handled {
 		return reply, note, err
 	}
-	if reply, note, handled, err = document.Evaluate(tx, o.Body); handled {
+	if reply, note, handled, err = document.Evaluate(tx, o.Body, env.Sender); handled {
 		return reply, note, err
 	}
 	if reply, note, handled, err = evaluateNFSClients(tx, o); handled {

@@ -65,7 +65,7 @@ func (r *Run) storeImageSize(name string, size uint64) error {
 	if err != nil || len(value) > wire.DocumentMax { // a full record must not fail the restore
 		return err
 	}
-	_, _, _, err = document.Evaluate(r.Meta, &wire.PutDocuments{Documents: []wire.Document{{Name: name, Version: doc.Version, Value: value}}})
+	_, _, _, err = document.Evaluate(r.Meta, &wire.PutDocuments{Documents: []wire.Document{{Name: name, Version: doc.Version, Value: value}}}, wire.LatestCapability)
 	return err
 }
 

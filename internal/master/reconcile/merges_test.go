@@ -294,7 +294,7 @@ func TestARolledBackImageKeepsItsDataThroughADownwardMerge(t *testing.T) {
 	w := newWorld(t)
 	f := w.file("a", 1024)
 	description := fmt.Appendf(nil, `{"block_size":512,"inode":%d,"size":1024}`, f.Attr.Inode)
-	_, _, _, err := document.Evaluate(&w.meta, &wire.PutDocuments{Documents: []wire.Document{{Name: ashlar.ImageDocument("default", "a"), Value: description}}})
+	_, _, _, err := document.Evaluate(&w.meta, &wire.PutDocuments{Documents: []wire.Document{{Name: ashlar.ImageDocument("default", "a"), Value: description}}}, wire.LatestCapability)
 	w.ok(err)
 	clone := &wire.Clone{Source: f.Attr.Inode, Parent: w.root, Name: "snapshot"}
 	w.beginCut(clone)

@@ -332,7 +332,7 @@ func TestAnImageGrowsToTheDataThatWasWrittenAfterAResize(t *testing.T) {
 	const description = `{"block_size":512,"inode":%d,"name":"a","size":%d}`
 	w := newWorld(t)
 	f, name := w.file("a", 1024), ashlar.ImageDocument("default", "a")
-	_, _, _, err := document.Evaluate(&w.meta, &wire.PutDocuments{Documents: []wire.Document{{Name: name, Value: fmt.Appendf(nil, description, f.Attr.Inode, 1024)}}})
+	_, _, _, err := document.Evaluate(&w.meta, &wire.PutDocuments{Documents: []wire.Document{{Name: name, Value: fmt.Appendf(nil, description, f.Attr.Inode, 1024)}}}, wire.LatestCapability)
 	w.ok(err)
 	w.backUp()
 	w.chunk(1, f.Object.Layer, 0, 4000, f.Attr.Inode, backedUp+1)

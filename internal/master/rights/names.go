@@ -63,7 +63,7 @@ func (c *check) refuseLock(name string) {
 
 // page lists documents, whoever's they are.
 func (c *check) page(prefix, after string) *wire.DocumentsPage {
-	reply, _, _, err := document.Evaluate(c.tx, &wire.ListDocuments{Prefix: prefix, After: after})
+	reply, _, _, err := document.Evaluate(c.tx, &wire.ListDocuments{Prefix: prefix, After: after}, wire.LatestCapability)
 	if c.fail(err); err != nil {
 		return &wire.DocumentsPage{}
 	}

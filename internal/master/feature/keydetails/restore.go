@@ -43,7 +43,7 @@ func RevokeS3KeysAgain(tx key.Tx, now int64) error {
 		if _, exists := tx.Get(key.Document(m.Documents[1].Name)); exists {
 			m.Documents = m.Documents[:1]
 		}
-		if _, _, _, err := document.Evaluate(tx, m); err != nil {
+		if _, _, _, err := document.Evaluate(tx, m, wire.LatestCapability); err != nil {
 			return err
 		}
 	}

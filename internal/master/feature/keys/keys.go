@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -289,7 +290,13 @@ var trustEvents = map[wire.TrustChange]*wire.Event{
 // setTrust serves wire.SetTrust.
 func (f *Manager) setTrust(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.SetTrust)
-	return nil, f.changeTrust(ctx, r, func(tx meta.Tx, _ *authority.State) (*wire.Event, error) {
+	return nil, f.changeTrust(ctx, r, func(tx meta.Tx, s *authority.State) (*wire.Event, error) {
+		// Such a client exports and applies unencrypted data as the default, so its request proves no decision.
+		if m.Change == wire.AuthenticateData && s.EncryptData && r.Peer.Build.Capability < wire.BaseCapability {
+			return nil, ashlar.E("turn off encryption in transit", ashlar.Invalid, "", fmt.Errorf(
+				"this client (release %v) is too old; use release %s or later, or set encrypt_data = true in the file that you apply",
+				r.Peer.Build, wire.BaseCapability.Since()))
+		}
 		if m.Change == wire.RetireSecret { // even after the automatic retirement, this ends the early join tokens
 			tx.Delete(key.RetireSecret())
 		}

@@ -28,7 +28,7 @@ func (w *world) put(r sealedRecord) {
 	})
 	w.check(err)
 	w.MustChange(func(tx meta.Tx) error {
-		_, _, _, err := document.Evaluate(tx, &wire.PutDocuments{Documents: []wire.Document{{Name: r.name, Value: value}}})
+		_, _, _, err := document.Evaluate(tx, &wire.PutDocuments{Documents: []wire.Document{{Name: r.name, Value: value}}}, wire.LatestCapability)
 		return err
 	})
 }

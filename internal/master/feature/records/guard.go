@@ -4,55 +4,111 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/audit"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// guardedFields lists the fields that control access, and that the previous release does not know.
-// Its clients drop unknown fields when they change a record.
-var guardedFields = []struct {
-	prefix, field string
-	needs         wire.Capability
-}{
-	{wire.S3KeyDocuments, "expires", wire.BaseCapability},
-	{wire.S3KeyDocuments, "reuses_name", wire.BaseCapability},
-	{wire.BucketDocuments, "policy_keys", wire.BaseCapability},
-	{"smb/share/", "team", wire.BaseCapability},
-	{"smb/share/", "smb_only", wire.BaseCapability},
-}
+// A client drops the fields that it does not know when it rewrites a record. It therefore must not remove a
+// setting from a record that a later release has written. After a rewrite that removes nothing, the client
+// is the record's writer, and may remove any setting, because it knows them all.
 
-// putDocuments serves wire.PutDocuments. It refuses a client that would drop a guarded field.
-// If a record changes after this check, the comparison of its version refuses the request.
+// putDocuments serves wire.PutDocuments.
 func (d *Watcher) putDocuments(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
 	for _, doc := range o.Body.(*wire.PutDocuments).Documents {
-		for _, g := range guardedFields {
-			if by.Build.Capability >= g.needs || doc.Delete || !strings.HasPrefix(doc.Name, g.prefix) {
-				continue
-			}
-			set, err := leader.Query(d.l, func(tx meta.Tx) (bool, error) {
-				stored, _, err := document.Value(tx, doc.Name)
-				return hasField(stored, g.field), err
-			})
-			if err != nil {
+		if by.Build.Capability < wire.LatestCapability && !doc.Delete && isGuarded(doc.Name) {
+			if err := d.checkRewrite(by.Build, doc); err != nil {
 				return nil, err
-			}
-			if set && !hasField(doc.Value, g.field) {
-				return nil, ashlar.E("change", ashlar.Invalid, doc.Name, fmt.Errorf(
-					"this client (release %v) would remove the setting %s, which it does not know; use release %s or later", by.Build, g.field, g.needs.Since()))
 			}
 		}
 	}
 	return d.l.Evaluate(ctx, by, o, nil)
 }
 
-// hasField reports whether a record is a JSON object in which a field is set and not false.
-func hasField(record []byte, name string) bool {
-	var fields map[string]json.RawMessage
-	return json.Unmarshal(record, &fields) == nil && fields[name] != nil && string(fields[name]) != "false"
+// isGuarded excludes the records of images and their publications, which running clients must be able to rewrite.
+func isGuarded(name string) bool {
+	return audit.IsConfiguration(name) && !strings.HasPrefix(name, "image/") && !strings.HasPrefix(name, wire.ImageTargetDocuments)
+}
+
+// checkRewrite refuses a change that would remove a setting of a later release. It checks only the version
+// that the client replaces, because the comparison of versions refuses the change of any other.
+func (d *Watcher) checkRewrite(client wire.Build, doc wire.Document) error {
+	stored, err := leader.Query(d.l, func(tx meta.Tx) (r key.DocumentRecord, err error) {
+		_, err = key.Load(tx, key.Document(doc.Name), &r)
+		r.Value = slices.Clone(r.Value)
+		return r, err
+	})
+	if err != nil || stored.Version != doc.Version || stored.Writer <= client.Capability {
+		return err
+	}
+	if name := removedSetting(stored.Value, doc.Value); name != "" {
+		return ashlar.E("change", ashlar.Invalid, doc.Name, fmt.Errorf(
+			"this client (release %v) would remove the setting %s, which a later release has stored; use release %s or later",
+			client, ashlar.Printable(name), stored.Writer.Since()))
+	}
+	return nil
+}
+
+// removedSetting returns the path of a field that is set in one JSON record and missing from the next, or "".
+func removedSetting(stored, written []byte) string {
+	var was, now any
+	if json.Unmarshal(stored, &was) != nil || json.Unmarshal(written, &now) != nil { // the masters accept any bytes
+		return ""
+	}
+	return removedField([]any{was}, []any{now})
+}
+
+// removedField treats all objects of a list as one, because it cannot tell which elements correspond.
+func removedField(was, now []any) string {
+	before, after := objectFields(was), objectFields(now)
+	if after == nil { // the client knows the list or object, and has cleared it
+		return ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(before)) {
+		if after[name] == nil && slices.ContainsFunc(before[name], isSet) {
+			return name
+		}
+		if inner := removedField(before[name], after[name]); inner != "" {
+			return name + "." + inner
+		}
+	}
+	return ""
+}
+
+// objectFields returns the values of each field of the objects among some JSON values, including objects in lists.
+// It returns nil if there is no object.
+func objectFields(values []any) (fields map[string][]any) {
+	for values = slices.Clone(values); len(values) > 0; values = values[1:] {
+		switch v := values[0].(type) {
+		case []any:
+			values = append(values, v...)
+		case map[string]any:
+			if fields == nil {
+				fields = map[string][]any{}
+			}
+			for name, value := range v {
+				fields[name] = append(fields[name], value)
+			}
+		}
+	}
+	return fields
+}
+
+// isSet reports whether a JSON value differs from the zero value, which a missing field stands for.
+func isSet(value any) bool {
+	switch v := value.(type) {
+	case []any:
+		return len(v) > 0
+	case map[string]any:
+		return len(v) > 0
+	}
+	return value != nil && value != false && value != 0.0 && value != ""
 }

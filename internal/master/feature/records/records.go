@@ -158,7 +158,7 @@ func (d *Watcher) watchNames(ctx context.Context, r *rpc.Request) (wire.Message,
 // listDocuments serves wire.ListDocuments without a session.
 func (d *Watcher) listDocuments(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return leader.QueryConfirmed(ctx, d.l, func(tx meta.Tx) (wire.Message, error) {
-		reply, _, _, err := document.Evaluate(tx, r.Msg)
+		reply, _, _, err := document.Evaluate(tx, r.Msg, wire.LatestCapability)
 		return reply, err
 	})
 }

@@ -66,11 +66,11 @@ func Value(tx key.Tx, name string) (value []byte, there bool, err error) {
 }
 
 // Evaluate evaluates an operation if it is one on documents. It writes nothing
-// when it fails.
-func Evaluate(tx key.Tx, body wire.Message) (reply wire.Message, note string, handled bool, err error) {
+// when it fails. writer is the capability of the program that has encoded the values.
+func Evaluate(tx key.Tx, body wire.Message, writer wire.Capability) (reply wire.Message, note string, handled bool, err error) {
 	switch m := body.(type) {
 	case *wire.PutDocuments:
-		reply, note, err = put(tx, m)
+		reply, note, err = put(tx, m, writer)
 	case *wire.ListDocuments:
 		reply, err = list(tx, m)
 	default:
@@ -82,7 +82,7 @@ func Evaluate(tx key.Tx, body wire.Message) (reply wire.Message, note string, ha
 	return reply, note, true, nil
 }
 
-func put(tx key.Tx, m *wire.PutDocuments) (wire.Message, string, error) {
+func put(tx key.Tx, m *wire.PutDocuments, writer wire.Capability) (wire.Message, string, error) {
 	var a all
 	if _, err := key.Load(tx, key.Documents(), &a); err != nil {
 		return nil, "", err
@@ -107,6 +107,10 @@ func put(tx key.Tx, m *wire.PutDocuments) (wire.Message, string, error) {
 	if len(m.Documents) == 0 {
 		return &wire.DocumentsReply{Revision: a.Revision}, "", nil
 	}
+	active, err := key.ActiveCapability(tx)
+	if err != nil {
+		return nil, "", err
+	}
 	a.Revision++
 	var names []string
 	for i := range m.Documents {
@@ -116,7 +120,8 @@ func put(tx key.Tx, m *wire.PutDocuments) (wire.Message, string, error) {
 			names = append(names, "-"+d.Name)
 			continue
 		}
-		tx.Set(key.Document(d.Name), key.EncodeSize(&key.DocumentRecord{Version: a.Revision, Value: d.Value}, len(d.Value)+13))
+		record := &key.DocumentRecord{Version: a.Revision, Value: d.Value, Writer: min(writer, active)}
+		tx.Set(key.Document(d.Name), key.EncodeSize(record, len(d.Value)+14))
 		names = append(names, d.Name)
 	}
 	key.Store(tx, key.Documents(), &a)
@@ -146,9 +151,13 @@ func Rewrite(tx key.Tx, prefix string, change func(name string, value []byte) []
 	if _, err := key.Load(tx, key.Documents(), &a); err != nil || len(changed) == 0 {
 		return err
 	}
+	active, err := key.ActiveCapability(tx)
+	if err != nil {
+		return err
+	}
 	a.Revision++
 	for _, d := range changed {
-		key.Store(tx, key.Document(d.Name), &key.DocumentRecord{Version: a.Revision, Value: d.Value})
+		key.Store(tx, key.Document(d.Name), &key.DocumentRecord{Version: a.Revision, Value: d.Value, Writer: active})
 	}
 	key.Store(tx, key.Documents(), &a)
 	return nil

@@ -24,7 +24,7 @@ func TestScripts(t *testing.T) {
 		var mem metatest.Mem
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			body := parse(t, d)
-			reply, note, handled, err := Evaluate(&mem, body)
+			reply, note, handled, err := Evaluate(&mem, body, wire.LatestCapability)
 			if !handled {
 				t.Fatalf("%T is not handled", body)
 			}
@@ -85,7 +85,7 @@ func TestAListIsCutIntoPages(t *testing.T) {
 	const n = 80
 	for i := range n {
 		m := &wire.PutDocuments{Documents: []wire.Document{{Name: fmt.Sprintf("big/%03d", i), Value: make([]byte, wire.DocumentMax)}}}
-		if _, _, _, err := Evaluate(&mem, m); err != nil {
+		if _, _, _, err := Evaluate(&mem, m, wire.LatestCapability); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -93,7 +93,7 @@ func TestAListIsCutIntoPages(t *testing.T) {
 	var got []string
 	pages := 0
 	for m := (&wire.ListDocuments{Prefix: "big/"}); ; pages++ {
-		reply, _, _, err := Evaluate(&mem, m)
+		reply, _, _, err := Evaluate(&mem, m, wire.LatestCapability)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,7 +120,7 @@ func TestACommitHasALimitedSize(t *testing.T) {
 	for i := range wire.DocumentsBytesMax/wire.DocumentMax + 1 {
 		m.Documents = append(m.Documents, wire.Document{Name: fmt.Sprint(i), Value: make([]byte, wire.DocumentMax)})
 	}
-	if _, _, _, err := Evaluate(&mem, m); ashlar.KindOf(err) != ashlar.TooBig || len(mem.Batch()) > 0 {
+	if _, _, _, err := Evaluate(&mem, m, wire.LatestCapability); ashlar.KindOf(err) != ashlar.TooBig || len(mem.Batch()) > 0 {
 		t.Errorf("too much in one commit: %v", err)
 	}
 }
@@ -130,13 +130,22 @@ func TestThereIsALimitOnDocuments(t *testing.T) {
 	key.Store(&mem, key.Documents(), &all{Revision: 5, Count: CountMax})
 	mem.Commit()
 	m := &wire.PutDocuments{Documents: []wire.Document{{Name: "one too many"}}}
-	if _, _, _, err := Evaluate(&mem, m); ashlar.KindOf(err) != ashlar.NoSpace || len(mem.Batch()) > 0 {
+	if _, _, _, err := Evaluate(&mem, m, wire.LatestCapability); ashlar.KindOf(err) != ashlar.NoSpace || len(mem.Batch()) > 0 {
 		t.Errorf("above the limit: %v", err)
 	}
 }
 
+func TestARecordOfVersion1HasNoWriter(t *testing.T) {
+	stored := key.Encode(&key.DocumentRecord{Version: 3, Value: []byte("v"), Writer: wire.BaseCapability})
+	stored[0], stored = 1, stored[:len(stored)-1]
+	var r key.DocumentRecord
+	if err := key.Decode(stored, &r); err != nil || r.Version != 3 || string(r.Value) != "v" || r.Writer != 0 {
+		t.Errorf("got %+v, %v", r, err)
+	}
+}
+
 // FuzzRecords feeds arbitrary values to every record of the package: one that
-// is accepted encodes to what was read.
+// is accepted encodes to what was read, unless it has an older version.
 func FuzzRecords(f *testing.F) {
 	f.Add(uint8(0), key.Encode(&key.DocumentRecord{Version: 3, Value: []byte("v")}))
 	f.Add(uint8(1), key.Encode(&all{Revision: 3, Count: 1}))
@@ -145,7 +154,7 @@ func FuzzRecords(f *testing.F) {
 		if key.Decode(b, r) != nil {
 			return
 		}
-		if got := key.Encode(r); !bytes.Equal(got, b) {
+		if got := key.Encode(r); got[0] == b[0] && !bytes.Equal(got, b) {
 			t.Errorf("%T: read %x, wrote %x", r, b, got)
 		}
 	})

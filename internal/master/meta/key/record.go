@@ -89,12 +89,18 @@ func (*Mark) Fields(c *wire.Codec) { Version(c, 1) }
 type DocumentRecord struct {
 	Version uint64
 	Value   []byte
+	// Writer is the capability of the program that wrote Value, but at most the cluster's active capability.
+	// It is 0 in a record of version 1.
+	Writer wire.Capability
 }
 
 func (r *DocumentRecord) Fields(c *wire.Codec) {
-	Version(c, 1)
+	v := VersionSince(c, 1, 2)
 	wire.U64(c, &r.Version)
 	wire.Blob(c, &r.Value, wire.DocumentMax)
+	if v >= 2 {
+		wire.U8(c, &r.Writer)
+	}
 }
 
 // LoadNumber reads a Number.
