@@ -23,6 +23,8 @@ func SecretLine(text []byte) ([]byte, error) {
 		return nil, fmt.Errorf("the secret is longer than %d bytes", secretLineMax)
 	case len(text) > 2 && bytes.Count(text, []byte{0}) >= len(text)/2:
 		return nil, errors.New("the secret seems to be encoded as UTF-16: save it as UTF-8")
+	case bytes.Contains(text, []byte("\ufffd")): // decoders, including textenc, write it for invalid input
+		return nil, errors.New("the secret has a character that was damaged by a conversion between encodings: save it again as UTF-8")
 	case bytes.ContainsAny(text, "\r\n"):
 		return nil, errors.New("the secret has more than one line: remove all other lines")
 	}

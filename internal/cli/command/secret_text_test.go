@@ -16,6 +16,9 @@ func TestASecretIsReadAsItsAuthorSeesIt(t *testing.T) {
 		"\xff\xfea\x00b\x00c\x00\r\x00\n\x00":  "abc",
 		"\xfe\xff\x00a\x00b\x00c\x00\r\x00\n":  "abc",
 		"a\x00b\x00c\x00\r\x00\n\x00":          "! UTF-16",
+		"p\xe4ss\n":                            "p\xe4ss",
+		"\ufeffp\xe4ss\n":                      "p\xe4ss",
+		"\xff\xfea\x00\x00\xd8b\x00":           "! damaged by a conversion",
 		"abc\ndef\n":                           "! more than one line",
 		strings.Repeat("x", secretLineMax+100): "! longer than",
 	} {

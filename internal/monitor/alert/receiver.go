@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 	"github.com/ashlarfs/ashlar/internal/transport/vault"
@@ -118,6 +119,9 @@ func (r *Receiver) Prepare(secret []byte, cred Credentials) (err error) {
 func (r *Receiver) encrypt(secret []byte, cred Credentials) (err error) {
 	if max(len(cred.URL), len(cred.Password)) > CredentialMax || strings.ContainsFunc(cred.URL+cred.Password, unicode.IsControl) {
 		return fmt.Errorf("a URL, password or token must be one line of at most %d bytes", CredentialMax)
+	}
+	if !utf8.ValidString(r.User) || !utf8.ValidString(cred.URL) || !utf8.ValidString(cred.Password) { // JSON would replace the invalid bytes
+		return errors.New("the user name, password, token or URL is not valid UTF-8: convert it from its encoding, such as Latin-1, to UTF-8")
 	}
 	if r.Kind == Webhook || r.Kind == Heartbeat {
 		u, err := url.Parse(cred.URL)

@@ -179,3 +179,16 @@ func TestCredentialsGoToTheirServerOnly(t *testing.T) {
 		t.Error("they are opened for another")
 	}
 }
+
+func TestCredentialsAreKeptExactlyOrRefused(t *testing.T) {
+	secret := []byte("the secret of the cluster")
+	for text, valid := range map[string]bool{"pässword": true, "p\xe4ssword": false} {
+		for _, cred := range []Credentials{{URL: "https://example.com/" + text}, {URL: "https://example.com/", Password: text}} {
+			r := Receiver{Name: "r", Kind: Webhook, Format: Formats[0]}
+			err := r.Prepare(secret, cred)
+			if got, _ := r.Unseal(secret); valid && got != cred || !valid && (err == nil || !strings.Contains(err.Error(), "not valid UTF-8")) {
+				t.Errorf("%q is stored as %q: %v", cred, got, err)
+			}
+		}
+	}
+}
