@@ -90,7 +90,9 @@ func (o *Op) findVolume(m *wire.FindVolume) (wire.Message, error) {
 
 // setVolume evaluates wire.SetVolume.
 func (o *Op) setVolume(m *wire.SetVolume) (wire.Message, error) {
-	o.Name = "set volume"
+	if o.Name = "create volume"; m.Update {
+		o.Name = "change volume"
+	}
 	if m.Policy.ChunkSize != 0 {
 		if err := m.Policy.Validate(); err != nil {
 			return nil, ashlar.E(o.Name, ashlar.Invalid, m.Name, err)
@@ -128,7 +130,7 @@ func (o *Op) createVolume(m *wire.SetVolume) (wire.Message, error) {
 		return nil, err
 	}
 	if !ok {
-		return nil, o.Fail(ashlar.NotExist, "pool "+v.PoolName)
+		return nil, ashlar.E("find pool", ashlar.NotExist, v.PoolName, nil)
 	}
 	v.Pool = uint32(pool)
 	n, err := key.Next(o.Tx, 0, key.CounterVolume)
@@ -178,7 +180,7 @@ func (o *Op) updateVolume(m *wire.SetVolume, id ashlar.VolumeID, v *Volume) (wir
 			return nil, err
 		}
 		if _, ok := o.Tx.Get(key.VolumeName(m.Rename)); ok {
-			return nil, o.Fail(ashlar.Exist, m.Rename)
+			return nil, ashlar.E("rename volume "+v.Name+" to", ashlar.Exist, m.Rename, nil)
 		}
 		o.Tx.Delete(key.VolumeName(v.Name))
 		key.StoreNumber(o.Tx, key.VolumeName(m.Rename), id)

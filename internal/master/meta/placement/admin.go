@@ -21,16 +21,20 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 
 // ChangePool creates a pool or changes one.
 func ChangePool(tx Tx, m *wire.ChangePool) error {
+	op := "create pool"
+	if m.Update {
+		op = "change pool"
+	}
 	p, ok, err := FindPool(tx, m.Name)
 	switch {
 	case err != nil:
 		return err
 	case m.Update && !ok:
-		return fail("change pool", ashlar.NotExist, m.Name, "")
+		return fail(op, ashlar.NotExist, m.Name, "")
 	case !m.Update && ok:
-		return fail("create pool", ashlar.Exist, m.Name, "")
+		return fail(op, ashlar.Exist, m.Name, "")
 	case m.Name == "" || len(m.Name) > ashlar.NameMax:
-		return fail("create pool", ashlar.Invalid, m.Name, "a pool name must be 1 to 255 bytes long")
+		return fail(op, ashlar.Invalid, m.Name, "a pool name must be 1 to 255 bytes long")
 	}
 	v, err := Load(tx)
 	if err != nil {
@@ -50,19 +54,19 @@ func ChangePool(tx Tx, m *wire.ChangePool) error {
 	p.setRepair(&m.SetPool)
 	switch {
 	case m.RepairBytes > 0 && m.RepairBytes < wire.BandwidthMin:
-		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("a repair bandwidth of %d bytes per second is below the minimum of %d; to stop repair, run `ashlar repair pause POOL`", m.RepairBytes, wire.BandwidthMin))
+		return fail(op, ashlar.Invalid, m.Name, fmt.Sprintf("a repair bandwidth of %d bytes per second is below the minimum of %d; to stop repair, run `ashlar repair pause POOL`", m.RepairBytes, wire.BandwidthMin))
 	case time.Duration(m.RepairAfter) > wire.IntervalMax/time.Millisecond || m.RepairAfter > 0 && m.RepairAfter < 1000:
-		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("repair-after is %d ms, but it must be between 1s and %v", m.RepairAfter, wire.IntervalMax))
+		return fail(op, ashlar.Invalid, m.Name, fmt.Sprintf("repair-after is %d ms, but it must be between 1s and %v", m.RepairAfter, wire.IntervalMax))
 	case m.Pause && m.Resume:
-		return fail("set pool", ashlar.Invalid, m.Name, "repair cannot be paused and resumed in the same request")
+		return fail(op, ashlar.Invalid, m.Name, "repair cannot be paused and resumed in the same request")
 	case p.Replicas > ashlar.ReplicasMax:
-		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("cannot use %d replicas: the number must be between 1 and %d", p.Replicas, ashlar.ReplicasMax))
+		return fail(op, ashlar.Invalid, m.Name, fmt.Sprintf("cannot use %d replicas: the number must be between 1 and %d", p.Replicas, ashlar.ReplicasMax))
 	case p.WriteMin > p.Replicas:
-		return fail("set pool", ashlar.Invalid, m.Name, "write-min cannot be greater than the number of replicas")
+		return fail(op, ashlar.Invalid, m.Name, "write-min cannot be greater than the number of replicas")
 	case p.Domain > ashlar.DomainRack:
-		return fail("set pool", ashlar.Invalid, m.Name, "unknown failure domain: expected disk, node or rack")
+		return fail(op, ashlar.Invalid, m.Name, "unknown failure domain: expected disk, node or rack")
 	case len(p.Labels) > wire.LabelsMax:
-		return fail("set pool", ashlar.Invalid, m.Name, "too many labels are specified")
+		return fail(op, ashlar.Invalid, m.Name, "too many labels are specified")
 	}
 	if ok {
 		if err := checkTier(tx, p); err != nil {
@@ -70,15 +74,15 @@ func ChangePool(tx Tx, m *wire.ChangePool) error {
 		}
 	}
 	if why := p.redundancy().Shortage(len(v.InstalledDrives(p)), lacking); why != "" && !m.Provisional {
-		return fail("set pool", ashlar.Invalid, m.Name, why)
+		return fail(op, ashlar.Invalid, m.Name, why)
 	}
 	if ok {
 		if effect := before.Reduction(p.redundancy()); effect != "" && !m.Force && inUse(tx, p.ID) {
-			return fail("set pool", ashlar.Busy, m.Name, effect+wire.NeedsForce)
+			return fail(op, ashlar.Busy, m.Name, effect+wire.NeedsForce)
 		}
 	} else {
 		if len(v.Pools) >= wire.PoolsMax {
-			return fail("create pool", ashlar.TooBig, m.Name, fmt.Sprintf("the cluster has reached the limit of %d pools", len(v.Pools)))
+			return fail(op, ashlar.TooBig, m.Name, fmt.Sprintf("the cluster has reached the limit of %d pools", len(v.Pools)))
 		}
 		if p.ID, err = issue(tx, key.CounterPool); err != nil {
 			return err

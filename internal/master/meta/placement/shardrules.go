@@ -135,7 +135,7 @@ func (v *View) CheckShardDisks(op string, old, next *Pool) error {
 
 // checkTier fails if new settings of a pool would make its cold tier unsafe.
 func checkTier(tx Tx, next *Pool) error {
-	const op = "set pool"
+	const op = "change pool"
 	v := newView()
 	if err := v.loadTiers(tx); err != nil || !v.HasTier(next.ID) {
 		return err
