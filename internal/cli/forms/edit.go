@@ -64,7 +64,7 @@ func editedFlags(call console.Call, c *cobra.Command) (map[string][]string, erro
 			flags[instead] = slices.Compact(append(slices.Clone(flags[instead]), value))
 		case row != nil && row.Zero != "" && !row.Has(field.Kept): // like an omitted setting in a configuration file
 			flags[name] = []string{row.Zero}
-		case command.MayBeEmpty(call.Name, c.Flag(name)):
+		case row != nil && row.Has(field.Clearable):
 			flags[name] = []string{""}
 		default:
 			return nil, cmderr.Usagef("the field %s cannot be empty: enter a value, such as the current %q", name, was)

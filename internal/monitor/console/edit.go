@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/url"
 	"slices"
@@ -14,6 +15,9 @@ const wasKey = "was"
 
 // objectKey is the entry of wasKey that identifies the object whose values the form has shown.
 const objectKey = "-object"
+
+// selectorKey is the entry of wasKey that names the flags whose values have selected that object.
+const selectorKey = "-selector"
 
 // namedObject returns the values of the fields that name the object of an edit form.
 func namedObject(c *Command, values, was url.Values) string {
@@ -28,6 +32,26 @@ func namedObject(c *Command, values, was url.Values) string {
 		}
 	}
 	return strings.Join(names, "/")
+}
+
+// selectors returns the filled fields among the flags that select an object.
+func selectors(c *Command, values url.Values) (names []string) {
+	for _, field := range c.Flags {
+		if field.Selects && strings.TrimSpace(strings.Join(values[flagKey(field.Name)], "")) != "" {
+			names = append(names, field.Name)
+		}
+	}
+	return names
+}
+
+// checkSelected refuses an edit form whose selecting flag was emptied. Its command would apply the values of
+// one rule or owner to another.
+func checkSelected(c *Command, values url.Values) error {
+	was, _ := url.ParseQuery(values.Get(wasKey)) // see formerValues
+	if !was.Has(selectorKey) || len(selectors(c, values)) > 0 {
+		return nil
+	}
+	return fmt.Errorf("the field %s cannot be empty: it is not a setting, but selects whose settings this form changes", was.Get(selectorKey))
 }
 
 // withCurrentValues adds the current settings of the object that a link names to the link's parameters.
@@ -61,6 +85,7 @@ func (v *pageView) withCurrentValues(c *Command, given url.Values) url.Values {
 	}
 	if len(was) > 0 {
 		was.Set(objectKey, namedObject(c, values, was))
+		was[selectorKey] = selectors(c, values)
 		values.Set(wasKey, was.Encode())
 	}
 	return values
@@ -75,6 +100,7 @@ func formerValues(c *Command, values url.Values) map[string]string {
 	}
 	was, same := map[string]string{}, !decoded.Has(objectKey) || decoded.Get(objectKey) == namedObject(c, values, decoded)
 	decoded.Del(objectKey)
+	decoded.Del(selectorKey)
 	for name := range decoded {
 		if was[name] = ""; same {
 			was[name] = decoded.Get(name)

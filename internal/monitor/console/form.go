@@ -232,7 +232,7 @@ func (v *pageView) form(c *Command, values url.Values, files map[string][]byte) 
 	f := &form{Command: c, Path: formPath(c.Name), Back: within(values.Get("back")), sure: values.Has("sure")}
 	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: v.actor(v.who, v.r), Secret: values.Get("secret"), Files: files, SeesFiles: v.seesFiles(), Asks: true}
 	if f.call.Was = formerValues(c, values); f.call.Was != nil {
-		f.Was = values.Get(wasKey)
+		f.Was, f.missing = values.Get(wasKey), checkSelected(c, values)
 	}
 	for i, field := range slices.Concat(c.Args, c.Flags) {
 		in := input{Field: field, Key: flagKey(field.Name), Label: strings.ReplaceAll(strings.ToLower(field.Name), "|", " or ")}
