@@ -84,11 +84,11 @@ func TestEveryOptionOfAWorkflowIsASetting(t *testing.T) {
 		{admin.VolumeOptions{}, schema.Volume{}, "Policy"},
 		{admin.VolumeChange{}, schema.Volume{}, "Policy Rename"},
 		{admin.ScrubSettings{}, schema.Scrub{}, "Off"},
-		{admin.MetadataBackupSettings{}, metadataBackup{}, "Force"},
+		{admin.MetadataBackupSettings{}, schema.MetadataBackup{}, "Force"},
 		{admin.KeyOptions{}, schema.ClientKey{}, ""},
-		{client.CreateImage{}, image{}, ""},
+		{client.CreateImage{}, schema.Image{}, ""},
 		{client.Limits{}, schema.Quota{}, ""},
-		{client.Limits{}, ownerQuota{}, ""},
+		{client.Limits{}, schema.OwnerQuota{}, ""},
 	} {
 		for f := range reflect.TypeOf(c.options).Fields() {
 			if _, ok := reflect.TypeOf(c.item).FieldByName(f.Name); !ok && !slices.Contains(strings.Fields(c.renamed), f.Name) {

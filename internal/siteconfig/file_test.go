@@ -111,7 +111,7 @@ s3.trusted_proxies = ["proxy"]
 }
 
 func TestADifferenceHidesSecrets(t *testing.T) {
-	got := accountKind.compare(&account{"a", "new"}, &account{"a", "old"})
+	got := accountKind.compare(&schema.CHAPAccount{Name: "a", Secret: "new"}, &schema.CHAPAccount{Name: "a", Secret: "old"})
 	if want := []Difference{{"secret", hiddenSecret, hiddenSecret}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -30,10 +30,6 @@ type kindInfo struct {
 	name  string
 	stage Stage
 
-	// These lists name the settings that are [field.Required], [field.Kept], [field.Secret] and [field.Fixed],
-	// in a kind that has no table.
-	required, kept, secrets, fixed []string
-
 	// rehearsed means that put writes only to cluster.docs, so a run on an overlay validates the change.
 	rehearsed bool
 	// await, unless it is nil, waits until the gateways have the changes.
@@ -103,8 +99,7 @@ func (k *kind[T]) has(key string, traits field.Trait) bool {
 			return m.row.Has(traits)
 		}
 	}
-	in := func(list []string, t field.Trait) bool { return traits&t != 0 && slices.Contains(list, key) }
-	return in(k.required, field.Required) || in(k.kept, field.Kept) || in(k.secrets, field.Secret) || in(k.fixed, field.Fixed)
+	return false
 }
 
 // decode returns an item of a file. It takes the omitted settings that are kept from have.

@@ -9,30 +9,25 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-type directoryPool struct {
-	Volume string `json:"volume"`
-	Path   string `json:"path"`
-	Pool   string `json:"pool"`
-}
-
-var directoryPoolKind = &kind[directoryPool]{
-	kindInfo: kindInfo{name: "directory_pool", stage: Services, required: []string{"volume", "path", "pool"}},
-	nameOf:   func(d *directoryPool) string { return d.Volume + ":" + rooted(d.Path) },
+var directoryPoolKind = &kind[schema.DirectoryPool]{
+	kindInfo: kindInfo{name: "directory_pool", stage: Services},
+	nameOf:   func(d *schema.DirectoryPool) string { return d.Volume + ":" + rooted(d.Path) },
 	read:     readDirectoryPools,
-	clean: func(_ context.Context, _ *review, want, _ *directoryPool) error {
+	clean: func(_ context.Context, _ *review, want, _ *schema.DirectoryPool) error {
 		want.Path = rooted(want.Path)
 		return nil
 	},
-	check: func(ctx context.Context, r *review, want, _ *directoryPool) error {
+	check: func(ctx context.Context, r *review, want, _ *schema.DirectoryPool) error {
 		if want.Path == "/" {
 			return errors.New("the root directory has the pool of its volume; set pool in the item [[volume]] instead")
 		}
 		return cmp.Or(directory{want.Volume, want.Path}.checkOutsideSnapshots(), r.needAssignablePool(want.Pool), r.needDirectory(ctx, want.Volume, want.Path))
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *directoryPool) error {
+	put: func(ctx context.Context, c *cluster, want, _ *schema.DirectoryPool) error {
 		return c.changeDirectory(ctx, directory{want.Volume, want.Path}, func(ino ashlar.Inode) wire.Message {
 			return &wire.AssignPool{Inode: ino, Pool: want.Pool}
 		})
@@ -45,7 +40,7 @@ func (r *review) needAssignablePool(name string) error {
 	return r.needPool(name)
 }
 
-func readDirectoryPools(ctx context.Context, c *cluster) (all []directoryPool, _ error) {
+func readDirectoryPools(ctx context.Context, c *cluster) (all []schema.DirectoryPool, _ error) {
 	for _, s := range c.status.Volumes {
 		v, err := c.volume(ctx, s.Name)
 		if err != nil {
@@ -61,7 +56,7 @@ func readDirectoryPools(ctx context.Context, c *cluster) (all []directoryPool, _
 				c.warnf("an assignment of pool %s in volume %s is left out, because the path of its directory is too long", d.Pool, s.Name)
 				continue
 			}
-			all = append(all, directoryPool{s.Name, d.Path, d.Pool})
+			all = append(all, schema.DirectoryPool{Volume: s.Name, Path: d.Path, Pool: d.Pool})
 		}
 	}
 	return all, nil

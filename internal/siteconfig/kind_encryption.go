@@ -5,28 +5,24 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile/agefile"
 )
 
-type encryptionSettings struct {
-	Required     bool     `json:"required"`
-	RecoveryKeys []string `json:"recovery_keys"`
-}
-
-var encryptionKind = &kind[encryptionSettings]{
-	kindInfo: kindInfo{name: "encryption", stage: Services, kept: []string{"required", "recovery_keys"}},
-	read: func(ctx context.Context, c *cluster) ([]encryptionSettings, error) {
+var encryptionKind = &kind[schema.Encryption]{
+	kindInfo: kindInfo{name: "encryption", stage: Services},
+	read: func(ctx context.Context, c *cluster) ([]schema.Encryption, error) {
 		s, err := state.ReadEncryption(ctx, c.docs)
-		return []encryptionSettings{encryptionSettings(s)}, err
+		return []schema.Encryption{schema.Encryption(s)}, err
 	},
-	clean: func(_ context.Context, _ *review, want, _ *encryptionSettings) (err error) {
+	clean: func(_ context.Context, _ *review, want, _ *schema.Encryption) (err error) {
 		want.RecoveryKeys, err = agefile.CleanKeys(want.RecoveryKeys)
 		return err
 	},
 	check: checkEncryption,
-	put: func(ctx context.Context, c *cluster, want, have *encryptionSettings) error {
+	put: func(ctx context.Context, c *cluster, want, have *schema.Encryption) error {
 		if !slices.Equal(want.RecoveryKeys, have.RecoveryKeys) {
 			if err := c.conn.SetRecoveryKeys(ctx, want.RecoveryKeys); err != nil {
 				return err
@@ -37,12 +33,12 @@ var encryptionKind = &kind[encryptionSettings]{
 		}
 		return c.conn.RequireEncryption(ctx, want.Required)
 	},
-	weakens: onUpdate(func(was, now *encryptionSettings) weakening.Effects {
+	weakens: onUpdate(func(was, now *schema.Encryption) weakening.Effects {
 		return weakening.EncryptionAtRest(weakening.Encryption(*was), weakening.Encryption(*now))
 	}),
 }
 
-func checkEncryption(ctx context.Context, r *review, want, have *encryptionSettings) error {
+func checkEncryption(ctx context.Context, r *review, want, have *schema.Encryption) error {
 	if have.Required || !want.Required {
 		return nil
 	}

@@ -11,30 +11,23 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-type image struct {
-	Name      string         `json:"name"`
-	Size      uint64         `json:"size"`
-	BlockSize uint32         `json:"block_size"`
-	Limits    admin.IOLimits `json:"limits,omitzero"`
-}
-
-var imageKind = &kind[image]{
-	kindInfo: kindInfo{
-		name: "image", stage: Images,
-		required: []string{"name", "size"}, kept: []string{"block_size"}, fixed: []string{"block_size"},
-	},
-	nameOf:   func(i *image) string { return admin.FullSource(i.Name) },
-	external: (*image).ownedByKubernetes,
-	read: func(ctx context.Context, c *cluster) ([]image, error) {
+var imageKind = &kind[schema.Image]{
+	kindInfo: kindInfo{name: "image", stage: Images},
+	nameOf:   func(i *schema.Image) string { return admin.FullSource(i.Name) },
+	external: isKubernetesImage,
+	read: func(ctx context.Context, c *cluster) ([]schema.Image, error) {
 		all, err := c.client.Images(ctx, "")
-		return convert(all, func(i *client.ImageInfo) image { return image{i.Path(), i.Size, i.BlockSize, i.Limits} }), err
+		return convert(all, func(i *client.ImageInfo) schema.Image {
+			return schema.Image{Name: i.Path(), Size: i.Size, BlockSize: i.BlockSize, Limits: i.Limits}
+		}), err
 	},
-	clean: func(_ context.Context, r *review, want, have *image) error {
+	clean: func(_ context.Context, r *review, want, have *schema.Image) error {
 		want.Name, want.BlockSize = admin.FullSource(want.Name), cmp.Or(want.BlockSize, 512)
-		if want.ownedByKubernetes() {
+		if isKubernetesImage(want) {
 			if have == nil {
 				return errUnchanged
 			}
@@ -46,7 +39,7 @@ var imageKind = &kind[image]{
 		}
 		return nil
 	},
-	check: func(ctx context.Context, r *review, want, have *image) error {
+	check: func(ctx context.Context, r *review, want, have *schema.Image) error {
 		pool, name, _ := strings.Cut(want.Name, "/")
 		err := cmp.Or(client.CreateImage{Size: want.Size, BlockSize: want.BlockSize}.Check(want.Name), want.Limits.Check(), r.needPool(pool))
 		if err == nil && have == nil {
@@ -56,9 +49,9 @@ var imageKind = &kind[image]{
 		}
 		return err
 	},
-	put: func(ctx context.Context, c *cluster, want, have *image) (err error) {
+	put: func(ctx context.Context, c *cluster, want, have *schema.Image) (err error) {
 		if have == nil {
-			have = &image{}
+			have = &schema.Image{}
 			_, err = c.client.CreateImage(ctx, want.Name, client.CreateImage{Size: want.Size, BlockSize: want.BlockSize})
 		} else if want.Size != have.Size {
 			err = c.client.ResizeImage(ctx, want.Name, want.Size, false)
@@ -99,23 +92,17 @@ func (f *File) ImageLimits() map[string]admin.IOLimits {
 	return all
 }
 
-// imageOwner is the preferred gateway of an image or file.
-type imageOwner struct {
-	Source  string `json:"source"`
-	Gateway string `json:"gateway"`
-}
-
-var imageOwnerKind = &kind[imageOwner]{
-	kindInfo: kindInfo{name: "image_owner", stage: Services, required: []string{"source", "gateway"}},
-	nameOf:   func(o *imageOwner) string { return admin.FullSource(o.Source) },
+var imageOwnerKind = &kind[schema.ImageOwner]{
+	kindInfo: kindInfo{name: "image_owner", stage: Services},
+	nameOf:   func(o *schema.ImageOwner) string { return admin.FullSource(o.Source) },
 	read:     readImageOwners,
-	clean: func(_ context.Context, _ *review, want, _ *imageOwner) error {
+	clean: func(_ context.Context, _ *review, want, _ *schema.ImageOwner) error {
 		if want.Source = admin.FullSource(want.Source); want.Gateway == "" {
 			return errors.New("gateway is empty; to let the gateways choose, run `ashlar image own --auto`")
 		}
 		return nil
 	},
-	check: func(ctx context.Context, r *review, want, _ *imageOwner) error {
+	check: func(ctx context.Context, r *review, want, _ *schema.ImageOwner) error {
 		if err := r.needSource(ctx, want.Source); err != nil {
 			return err
 		}
@@ -126,12 +113,12 @@ var imageOwnerKind = &kind[imageOwner]{
 		}
 		return err
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *imageOwner) error {
+	put: func(ctx context.Context, c *cluster, want, _ *schema.ImageOwner) error {
 		return c.client.SetImageOwner(ctx, want.Source, want.Gateway)
 	},
 }
 
-func readImageOwners(ctx context.Context, c *cluster) (all []imageOwner, _ error) {
+func readImageOwners(ctx context.Context, c *cluster) (all []schema.ImageOwner, _ error) {
 	owners, _, err := state.ImageOwners(ctx, c.docs)
 	if err != nil {
 		return nil, err
@@ -151,11 +138,11 @@ func readImageOwners(ctx context.Context, c *cluster) (all []imageOwner, _ error
 		source := cmp.Or(names[uuid], o.Source)
 		switch info, err := c.client.SourceInfo(ctx, source); {
 		case err == nil && info.UUID == uuid:
-			all = append(all, imageOwner{source, o.Wanted})
+			all = append(all, schema.ImageOwner{Source: source, Gateway: o.Wanted})
 		case err != nil && !errors.Is(err, ashlar.NotExist):
 			return nil, err
 		}
 	}
-	slices.SortFunc(all, func(a, b imageOwner) int { return strings.Compare(a.Source, b.Source) })
+	slices.SortFunc(all, func(a, b schema.ImageOwner) int { return strings.Compare(a.Source, b.Source) })
 	return all, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -44,62 +45,49 @@ func awaitTargets(ctx context.Context, c *admin.Conn) error {
 	return nil
 }
 
-type account struct {
-	Name   string `json:"name"`
-	Secret string `json:"secret"`
-}
-
-var accountKind = &kind[account]{
-	kindInfo: kindInfo{
-		name: "chap_account", stage: Services,
-		required: []string{"name"}, secrets: []string{"secret"}, await: awaitTargets,
-	},
-	nameOf: func(a *account) string { return a.Name },
-	read: readTargets(func(_ context.Context, c *cluster, all *admin.Targets) (accounts []account, _ error) {
+var accountKind = &kind[schema.CHAPAccount]{
+	kindInfo: kindInfo{name: "chap_account", stage: Services, await: awaitTargets},
+	nameOf:   func(a *schema.CHAPAccount) string { return a.Name },
+	read: readTargets(func(_ context.Context, c *cluster, all *admin.Targets) (accounts []schema.CHAPAccount, _ error) {
 		for _, a := range all.Accounts {
 			secret, err := all.Secret(a.Name)
 			c.warnOfSecret(err)
-			accounts = append(accounts, account{a.Name, string(secret)})
+			accounts = append(accounts, schema.CHAPAccount{Name: a.Name, Secret: string(secret)})
 		}
 		return accounts, nil
 	}),
-	check: func(_ context.Context, _ *review, want, _ *account) error {
+	check: func(_ context.Context, _ *review, want, _ *schema.CHAPAccount) error {
 		if want.Secret == "" {
 			return missingSecret("secret")
 		}
 		return nil
 	},
-	editTargets: func(_ context.Context, _ *cluster, all *admin.Targets, want, have *account) error {
+	editTargets: func(_ context.Context, _ *cluster, all *admin.Targets, want, have *schema.CHAPAccount) error {
 		return all.AddAccount(want.Name, []byte(want.Secret), have != nil)
 	},
 }
 
-type discovery struct {
-	Accounts []string `json:"accounts"`
-	Outgoing string   `json:"outgoing"`
-}
-
-func (d *discovery) accounts() weakening.Accounts {
+func discoveryAccounts(d *schema.Discovery) weakening.Accounts {
 	return weakening.Accounts{Incoming: d.Accounts, Outgoing: d.Outgoing}
 }
 
-var discoveryKind = &kind[discovery]{
+var discoveryKind = &kind[schema.Discovery]{
 	kindInfo: kindInfo{name: "iscsi_discovery", stage: Services, await: awaitTargets},
-	blank:    func(d *discovery) bool { return len(d.Accounts) == 0 && d.Outgoing == "" },
-	read: readTargets(func(_ context.Context, _ *cluster, all *admin.Targets) ([]discovery, error) {
+	blank:    func(d *schema.Discovery) bool { return len(d.Accounts) == 0 && d.Outgoing == "" },
+	read: readTargets(func(_ context.Context, _ *cluster, all *admin.Targets) ([]schema.Discovery, error) {
 		accounts, outgoing := all.DiscoveryAccounts()
-		return []discovery{{accounts, outgoing}}, nil
+		return []schema.Discovery{{Accounts: accounts, Outgoing: outgoing}}, nil
 	}),
-	editTargets: func(_ context.Context, _ *cluster, all *admin.Targets, want, _ *discovery) error {
+	editTargets: func(_ context.Context, _ *cluster, all *admin.Targets, want, _ *schema.Discovery) error {
 		return all.SetDiscoveryAccounts(want.Accounts, want.Outgoing)
 	},
-	weakens: onUpdate(func(was, now *discovery) weakening.Effects {
-		return weakening.CHAP(admin.Discovery, was.accounts(), now.accounts())
+	weakens: onUpdate(func(was, now *schema.Discovery) weakening.Effects {
+		return weakening.CHAP(admin.Discovery, discoveryAccounts(was), discoveryAccounts(now))
 	}),
 }
 
 var portalKind = &kind[admin.Portal]{
-	kindInfo: kindInfo{name: "portal", stage: Services, required: []string{"addr"}, await: awaitTargets},
+	kindInfo: kindInfo{name: "portal", stage: Services, await: awaitTargets},
 	nameOf: func(p *admin.Portal) string {
 		addr, _ := admin.ParsePortal(p.Addr) // clean reports the error
 		return cmp.Or(addr, p.Addr)

@@ -4,13 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"path"
-	"time"
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 var errNotReported = errors.New("the status of the cluster lacks these settings; try again")
@@ -35,33 +31,21 @@ var scrubKind = &kind[schema.Scrub]{
 	},
 }
 
-type metadataBackup struct {
-	Interval  time.Duration `json:"interval"`
-	Keep      int           `json:"keep"`
-	Directory string        `json:"directory"`
-}
-
-var metadataBackupKind = &kind[metadataBackup]{
-	kindInfo: kindInfo{name: "metadata_backup", stage: Services, kept: []string{"interval", "keep"}},
-	read: func(_ context.Context, c *cluster) ([]metadataBackup, error) {
+var metadataBackupKind = &kind[schema.MetadataBackup]{
+	kindInfo: kindInfo{name: "metadata_backup", stage: Services},
+	read: func(_ context.Context, c *cluster) ([]schema.MetadataBackup, error) {
 		if s := c.status.MetadataBackup; s != nil {
-			return []metadataBackup{{schema.FromSeconds(s.Interval), s.Keep, s.Directory}}, nil
+			return []schema.MetadataBackup{schema.MetadataBackupOf(s)}, nil
 		}
 		return nil, nil
 	},
-	check: func(ctx context.Context, r *review, want, have *metadataBackup) error {
+	check: func(ctx context.Context, r *review, want, have *schema.MetadataBackup) error {
 		switch {
 		case have == nil:
 			return errNotReported
-		case want.Keep < 1 || want.Keep > wire.MetadataBackupsMax:
-			return fmt.Errorf("keep must be between 1 and %d", wire.MetadataBackupsMax)
-		case want.Directory != "" && !path.IsAbs(want.Directory):
-			return errors.New("directory must be an absolute path")
-		}
-		if err := schema.CheckInterval(want.Interval); err != nil {
-			return fmt.Errorf("interval %w", err)
-		}
-		if want.Keep >= have.Keep {
+		case want.Keep < 1:
+			return errors.New("keep must be at least 1")
+		case want.Keep >= have.Keep:
 			return nil
 		}
 		backups, err := r.live.conn.MetadataBackups(ctx)
@@ -70,7 +54,7 @@ var metadataBackupKind = &kind[metadataBackup]{
 		}
 		return err
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *metadataBackup) error {
+	put: func(ctx context.Context, c *cluster, want, _ *schema.MetadataBackup) error {
 		// check has required the consent to a lower keep.
 		return c.conn.SetMetadataBackup(ctx, admin.MetadataBackupSettings{Interval: &want.Interval, Keep: &want.Keep, Directory: &want.Directory, Force: true})
 	},

@@ -12,47 +12,36 @@ import (
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
-type consoleSettings struct {
-	ReadOnly bool `json:"read_only"`
-}
-
-var consoleKind = &kind[consoleSettings]{
-	kindInfo: kindInfo{name: "console", stage: Services, kept: []string{"read_only"}, rehearsed: true},
-	read: func(ctx context.Context, c *cluster) ([]consoleSettings, error) {
+var consoleKind = &kind[schema.Console]{
+	kindInfo: kindInfo{name: "console", stage: Services, rehearsed: true},
+	read: func(ctx context.Context, c *cluster) ([]schema.Console, error) {
 		s, err := access.Read(ctx, c.docs)
 		if err != nil {
 			return nil, err
 		}
-		return []consoleSettings{{s.ReadOnly}}, nil
+		return []schema.Console{{ReadOnly: s.ReadOnly}}, nil
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *consoleSettings) error {
+	put: func(ctx context.Context, c *cluster, want, _ *schema.Console) error {
 		return access.SetReadOnly(ctx, c.docs, want.ReadOnly)
 	},
-	weakens: onUpdate(func(was, now *consoleSettings) weakening.Effects {
+	weakens: onUpdate(func(was, now *schema.Console) weakening.Effects {
 		return weakening.ConsoleReadOnly(was.ReadOnly, now.ReadOnly)
 	}),
 }
 
-type consoleUser struct {
-	Name string `json:"name"`
-	access.User
-	Password string `json:"password"`
-}
-
-var consoleUserKind = &kind[consoleUser]{
-	kindInfo: kindInfo{
-		name: "console_user", stage: Services,
-		required: []string{"name"}, kept: []string{"role"}, secrets: []string{"salt", "pbkdf2_sha256", "password"}, rehearsed: true,
-	},
-	nameOf: func(u *consoleUser) string { return u.Name },
-	read: func(ctx context.Context, c *cluster) ([]consoleUser, error) {
+var consoleUserKind = &kind[schema.ConsoleUser]{
+	kindInfo: kindInfo{name: "console_user", stage: Services, rehearsed: true},
+	nameOf:   func(u *schema.ConsoleUser) string { return u.Name },
+	read: func(ctx context.Context, c *cluster) ([]schema.ConsoleUser, error) {
 		s, err := access.Read(ctx, c.docs)
 		if err != nil {
 			return nil, err
 		}
-		return convert(slices.Sorted(maps.Keys(s.Users)), func(name *string) consoleUser { return consoleUser{Name: *name, User: s.Users[*name]} }), nil
+		return convert(slices.Sorted(maps.Keys(s.Users)), func(name *string) schema.ConsoleUser {
+			return schema.ConsoleUser{Name: *name, User: s.Users[*name]}
+		}), nil
 	},
-	clean: func(_ context.Context, r *review, want, _ *consoleUser) error {
+	clean: func(_ context.Context, r *review, want, _ *schema.ConsoleUser) error {
 		role, err := access.ParseRole(string(want.Role))
 		if err == nil && r.given("password") && !want.HasPassword(want.Password) {
 			want.User, err = access.NewUser(want.Name, want.Password)
@@ -60,16 +49,16 @@ var consoleUserKind = &kind[consoleUser]{
 		want.Role, want.Password = role, ""
 		return err
 	},
-	check: func(_ context.Context, _ *review, want, _ *consoleUser) error {
+	check: func(_ context.Context, _ *review, want, _ *schema.ConsoleUser) error {
 		if len(want.Hash) == 0 {
 			return missingSecret("password")
 		}
 		return nil
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *consoleUser) error {
+	put: func(ctx context.Context, c *cluster, want, _ *schema.ConsoleUser) error {
 		return access.StoreUser(ctx, c.docs, want.Name, want.User)
 	},
-	weakens: onUpdate(func(was, now *consoleUser) weakening.Effects {
+	weakens: onUpdate(func(was, now *schema.ConsoleUser) weakening.Effects {
 		return weakening.ConsoleRole(was.Name, was.Role, now.Role)
 	}),
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
@@ -76,24 +77,20 @@ func weakerExports(ctx context.Context, r *review, want, _ *admin.Export) (_ wea
 	return slices.DeleteFunc(slices.Clone(p.effects), func(e weakening.Effect) bool { return slices.Contains(known, e) }), nil
 }
 
-type keytab struct {
-	Data []byte `json:"data"`
-}
-
-var keytabKind = &kind[keytab]{
-	kindInfo: kindInfo{name: "keytab", stage: Services, secrets: []string{"data"}, rehearsed: true},
-	read: func(ctx context.Context, c *cluster) ([]keytab, error) {
+var keytabKind = &kind[schema.Keytab]{
+	kindInfo: kindInfo{name: "keytab", stage: Services, rehearsed: true},
+	read: func(ctx context.Context, c *cluster) ([]schema.Keytab, error) {
 		data, err := admin.ReadKeytab(ctx, c.docs, c.secret)
 		if errors.Is(err, ashlar.Auth) {
 			c.warnOfSecret(err)
-			return []keytab{{}}, nil
+			return []schema.Keytab{{}}, nil
 		}
 		if data == nil {
 			return nil, err
 		}
-		return []keytab{{data}}, nil
+		return []schema.Keytab{{Data: data}}, nil
 	},
-	check: func(_ context.Context, _ *review, want, _ *keytab) error {
+	check: func(_ context.Context, _ *review, want, _ *schema.Keytab) error {
 		if len(want.Data) == 0 {
 			return missingSecret("data")
 		}
@@ -102,13 +99,13 @@ var keytabKind = &kind[keytab]{
 		}
 		return nil
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *keytab) error {
+	put: func(ctx context.Context, c *cluster, want, _ *schema.Keytab) error {
 		return admin.SetKeytab(ctx, c.docs, c.secret, want.Data)
 	},
 }
 
 var principalKind = &kind[admin.Principal]{
-	kindInfo: kindInfo{name: "principal", stage: Services, required: []string{"name", "uid", "gid"}, rehearsed: true},
+	kindInfo: kindInfo{name: "principal", stage: Services, rehearsed: true},
 	nameOf:   func(p *admin.Principal) string { return p.Name },
 	read: func(ctx context.Context, c *cluster) ([]admin.Principal, error) {
 		return admin.ReadPrincipals(ctx, c.docs)

@@ -6,34 +6,27 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 )
-
-// ownerQuota has the limits that are set for a user, a group or a default. An omitted limit comes from
-// the default, and 0 means unlimited.
-type ownerQuota struct {
-	Volume  string  `json:"volume"`
-	ID      uint32  `json:"id"`
-	Default bool    `json:"default"`
-	Bytes   *uint64 `json:"bytes"`
-	Inodes  *uint64 `json:"inodes"`
-}
 
 var (
 	userQuotaKind  = ownerQuotaKind("user_quota", false)
 	groupQuotaKind = ownerQuotaKind("group_quota", true)
 )
 
-func ownerQuotaKind(name string, group bool) *kind[ownerQuota] {
-	return &kind[ownerQuota]{
-		kindInfo: kindInfo{name: name, stage: Services, required: []string{"volume"}},
-		nameOf: func(q *ownerQuota) string {
+func ownerQuotaKind(name string, group bool) *kind[schema.OwnerQuota] {
+	return &kind[schema.OwnerQuota]{
+		kindInfo: kindInfo{name: name, stage: Services},
+		nameOf: func(q *schema.OwnerQuota) string {
 			if q.Default {
 				return q.Volume + ":default"
 			}
 			return fmt.Sprint(q.Volume, ":", q.ID)
 		},
-		read: func(ctx context.Context, c *cluster) ([]ownerQuota, error) { return readOwnerQuotas(ctx, c, group) },
-		check: func(_ context.Context, r *review, want, _ *ownerQuota) error {
+		read: func(ctx context.Context, c *cluster) ([]schema.OwnerQuota, error) {
+			return readOwnerQuotas(ctx, c, group)
+		},
+		check: func(_ context.Context, r *review, want, _ *schema.OwnerQuota) error {
 			switch {
 			case want.Default == (want.ID != 0):
 				return errors.New("give either an id other than 0, or default = true")
@@ -42,7 +35,7 @@ func ownerQuotaKind(name string, group bool) *kind[ownerQuota] {
 			}
 			return r.needVolume(want.Volume)
 		},
-		put: func(ctx context.Context, c *cluster, want, have *ownerQuota) error {
+		put: func(ctx context.Context, c *cluster, want, have *schema.OwnerQuota) error {
 			v, err := c.volume(ctx, want.Volume)
 			if err != nil {
 				return err
@@ -57,7 +50,7 @@ func ownerQuotaKind(name string, group bool) *kind[ownerQuota] {
 	}
 }
 
-func readOwnerQuotas(ctx context.Context, c *cluster, group bool) (all []ownerQuota, _ error) {
+func readOwnerQuotas(ctx context.Context, c *cluster, group bool) (all []schema.OwnerQuota, _ error) {
 	for _, s := range c.status.Volumes {
 		v, err := c.volume(ctx, s.Name)
 		if err != nil {
@@ -69,7 +62,7 @@ func readOwnerQuotas(ctx context.Context, c *cluster, group bool) (all []ownerQu
 		}
 		for _, q := range quotas {
 			if q.Owner.Group == group && q.Own != (client.Limits{}) {
-				all = append(all, ownerQuota{s.Name, q.Owner.ID, q.Owner.Default, q.Own.Bytes, q.Own.Inodes})
+				all = append(all, schema.OwnerQuota{Volume: s.Name, ID: q.Owner.ID, Default: q.Owner.Default, Bytes: q.Own.Bytes, Inodes: q.Own.Inodes})
 			}
 		}
 	}

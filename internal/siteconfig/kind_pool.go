@@ -18,21 +18,20 @@ import (
 )
 
 type disk struct {
-	Node   string   `json:"node"`
-	Path   string   `json:"path"`
-	Labels []string `json:"labels"`
-
+	schema.Disk
 	id ashlar.DiskID
 }
 
 var diskKind = &kind[disk]{
-	kindInfo: kindInfo{name: "disk", stage: Storage, required: []string{"node", "path"}},
+	kindInfo: kindInfo{name: "disk", stage: Storage},
 	nameOf:   func(d *disk) string { return d.Node + ":" + d.Path },
 	blank:    func(d *disk) bool { return len(d.Labels) == 0 },
 	read: func(_ context.Context, c *cluster) ([]disk, error) {
 		// A disk is named by its path, which a replaced disk has passed on.
 		disks := slices.DeleteFunc(slices.Clone(c.status.Disks), func(d report.DiskStatus) bool { return d.PathUsedBy != 0 })
-		return convert(disks, func(d *report.DiskStatus) disk { return disk{d.Node, d.Path, d.Labels, ashlar.DiskID(d.ID)} }), nil
+		return convert(disks, func(d *report.DiskStatus) disk {
+			return disk{schema.Disk{Node: d.Node, Path: d.Path, Labels: d.Labels}, ashlar.DiskID(d.ID)}
+		}), nil
 	},
 	check: func(_ context.Context, r *review, want, have *disk) error {
 		if have == nil {
@@ -41,7 +40,7 @@ var diskKind = &kind[disk]{
 		}
 		i := slices.IndexFunc(r.disks, func(d report.DiskStatus) bool { return ashlar.DiskID(d.ID) == have.id })
 		r.ifValid = append(r.ifValid, func() { r.disks[i].Labels = want.Labels })
-		return schema.CheckLabels(want.Labels)
+		return nil
 	},
 	put: func(ctx context.Context, c *cluster, want, have *disk) error {
 		return c.conn.SetDiskLabels(ctx, have.id, want.Labels)

@@ -11,7 +11,7 @@ import (
 
 // revokedKeyKind carries the revocations to a restored site, where an older file could otherwise bring a key back.
 var revokedKeyKind = &kind[admin.RevokedKey]{
-	kindInfo: kindInfo{name: "revoked_key", stage: Services, required: []string{"id", "name"}},
+	kindInfo: kindInfo{name: "revoked_key", stage: Services},
 	nameOf:   func(k *admin.RevokedKey) string { return k.ID },
 	read:     readRevokedKeys,
 	external: func(*admin.RevokedKey) bool { return true },

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -20,22 +19,17 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-type s3Settings struct {
-	MaxRetentionDays uint32         `json:"max_retention_days"`
-	TrustedProxies   []netip.Prefix `json:"trusted_proxies"`
-}
-
-var s3Kind = &kind[s3Settings]{
-	kindInfo: kindInfo{name: "s3", stage: Services, kept: []string{"max_retention_days"}},
-	read: func(ctx context.Context, c *cluster) ([]s3Settings, error) {
+var s3Kind = &kind[schema.S3]{
+	kindInfo: kindInfo{name: "s3", stage: Services},
+	read: func(ctx context.Context, c *cluster) ([]schema.S3, error) {
 		days, err := c.conn.MaxRetentionDays(ctx)
 		if err != nil {
 			return nil, err
 		}
 		proxies, err := c.conn.TrustedProxies(ctx)
-		return []s3Settings{{days, proxies}}, err
+		return []schema.S3{{MaxRetentionDays: days, TrustedProxies: proxies}}, err
 	},
-	check: func(ctx context.Context, r *review, want, have *s3Settings) error {
+	check: func(ctx context.Context, r *review, want, have *schema.S3) error {
 		if err := admin.CheckTrustedProxies(want.TrustedProxies); err != nil {
 			return err
 		}
@@ -53,13 +47,13 @@ var s3Kind = &kind[s3Settings]{
 		}
 		return err
 	},
-	put: func(ctx context.Context, c *cluster, want, have *s3Settings) error {
+	put: func(ctx context.Context, c *cluster, want, have *schema.S3) error {
 		if err := c.conn.SetTrustedProxies(ctx, want.TrustedProxies); err != nil || want.MaxRetentionDays == have.MaxRetentionDays {
 			return err
 		}
 		return c.conn.SetMaxRetention(ctx, admin.Retention{Days: want.MaxRetentionDays})
 	},
-	weakens: func(ctx context.Context, r *review, want, have *s3Settings) (weakening.Effects, error) {
+	weakens: func(ctx context.Context, r *review, want, have *schema.S3) (weakening.Effects, error) {
 		e, err := weakening.Proxies(ctx, r.live.docs, have.TrustedProxies, want.TrustedProxies)
 		return append(e, weakening.MaxRetention(have.MaxRetentionDays, want.MaxRetentionDays)...), err
 	},

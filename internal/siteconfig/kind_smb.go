@@ -9,29 +9,24 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb/sharedir"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 type smbServer struct {
-	admin.SMBServer
-	// SID is empty in a cluster that has not used one yet.
-	SID string `json:"sid"`
-
+	schema.SMB
 	served bool // files may name the SID
 }
 
 var smbKind = &kind[smbServer]{
-	kindInfo: kindInfo{
-		name: "smb", stage: Services,
-		kept: []string{"enabled", "name", "workgroup", "realm", "sid"},
-	},
+	kindInfo: kindInfo{name: "smb", stage: Services},
 	read: func(ctx context.Context, c *cluster) ([]smbServer, error) {
 		all, err := admin.ReadSMB(ctx, c.docs)
 		if err != nil {
 			return nil, err
 		}
-		s := smbServer{all.Server, all.SID, len(all.Nodes) > 0}
+		s := smbServer{schema.SMB{SMBServer: all.Server, SID: all.SID}, len(all.Nodes) > 0}
 		if s.served {
 			s.SID = all.ServerSID(c.client.Cluster())
 		}
@@ -75,25 +70,12 @@ func (s *smbServer) copyTo(to *admin.SMBServer) {
 	to.Realm = realm
 }
 
-type smbUser struct {
-	Name string `json:"name"`
-	// UID is the user's ID on the gateways' machines, which determines the user's SID. It is nil if no
-	// gateway has reported it.
-	UID           *uint32 `json:"uid"`
-	CreateAccount bool    `json:"create_account"`
-	Hash          []byte  `json:"password_hash"`
-	Password      string  `json:"password"`
-}
-
-var smbUserKind = &kind[smbUser]{
-	kindInfo: kindInfo{
-		name: "smb_user", stage: Services,
-		required: []string{"name"}, kept: []string{"uid", "create_account"}, secrets: []string{"password_hash", "password"}, rehearsed: true,
-	},
-	nameOf: func(u *smbUser) string { return u.Name },
-	fold:   strings.ToLower,
-	read:   readSMBUsers,
-	clean: func(_ context.Context, r *review, want, have *smbUser) (err error) {
+var smbUserKind = &kind[schema.SMBUser]{
+	kindInfo: kindInfo{name: "smb_user", stage: Services, rehearsed: true},
+	nameOf:   func(u *schema.SMBUser) string { return u.Name },
+	fold:     strings.ToLower,
+	read:     readSMBUsers,
+	clean: func(_ context.Context, r *review, want, have *schema.SMBUser) (err error) {
 		if have != nil {
 			if have.UID != nil && *want.UID != *have.UID {
 				r.manual("the user has the ID %d on the gateways' machines; change it to %d there, or the user's files are not accessible", *have.UID, *want.UID)
@@ -106,27 +88,27 @@ var smbUserKind = &kind[smbUser]{
 		}
 		return err
 	},
-	check: func(_ context.Context, _ *review, want, _ *smbUser) error {
+	check: func(_ context.Context, _ *review, want, _ *schema.SMBUser) error {
 		if len(want.Hash) == 0 {
 			return missingSecret("password")
 		}
 		return nil
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *smbUser) error {
+	put: func(ctx context.Context, c *cluster, want, _ *schema.SMBUser) error {
 		return admin.PutSMBUserAccount(ctx, c.docs, c.secret, want.Name, want.Hash, want.CreateAccount)
 	},
 }
 
-func readSMBUsers(ctx context.Context, c *cluster) ([]smbUser, error) {
+func readSMBUsers(ctx context.Context, c *cluster) ([]schema.SMBUser, error) {
 	all, err := admin.ReadSMB(ctx, c.docs)
 	if err != nil {
 		return nil, err
 	}
 	gateways, err := state.ReadSMBGateways(ctx, c.docs)
-	return convert(all.Users, func(u *admin.SMBUser) smbUser {
+	return convert(all.Users, func(u *admin.SMBUser) schema.SMBUser {
 		hash, err := u.Hash(c.secret)
 		c.warnOfSecret(err)
-		user := smbUser{Name: u.Name, Hash: hash, CreateAccount: u.CreateAccount}
+		user := schema.SMBUser{Name: u.Name, Hash: hash, CreateAccount: u.CreateAccount}
 		for _, g := range gateways {
 			if uid, known := g.Accounts[u.Name]; known && user.UID == nil {
 				user.UID = &uid
@@ -137,7 +119,7 @@ func readSMBUsers(ctx context.Context, c *cluster) ([]smbUser, error) {
 }
 
 var smbPrivilegeKind = &kind[admin.SMBGrant]{
-	kindInfo: kindInfo{name: "smb_privilege", stage: Services, required: []string{"name", "privileges"}, rehearsed: true},
+	kindInfo: kindInfo{name: "smb_privilege", stage: Services, rehearsed: true},
 	nameOf:   func(g *admin.SMBGrant) string { return strings.TrimSpace(g.Name) },
 	fold:     strings.ToLower,
 	read: func(ctx context.Context, c *cluster) ([]admin.SMBGrant, error) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
@@ -13,24 +14,17 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-type trustSettings struct {
-	EncryptData   bool `json:"encrypt_data"`
-	SecretRetired bool `json:"secret_retired"`
-	// SuccessorKeys has the cluster's own successor key, and those from its predecessors. A file only adds to them.
-	SuccessorKeys []string `json:"successor_keys"`
-}
-
-var trustKind = &kind[trustSettings]{
-	kindInfo: kindInfo{name: "trust", stage: Storage, kept: []string{"encrypt_data", "secret_retired"}, secrets: []string{"successor_keys"}},
-	read: func(ctx context.Context, c *cluster) ([]trustSettings, error) {
+var trustKind = &kind[schema.Trust]{
+	kindInfo: kindInfo{name: "trust", stage: Storage},
+	read: func(ctx context.Context, c *cluster) ([]schema.Trust, error) {
 		t, err := c.conn.Trust(ctx)
 		if err != nil {
 			return nil, err
 		}
 		keys, err := c.successorKeys(ctx)
-		return []trustSettings{{t.EncryptData, t.SecretRetired, keys}}, err
+		return []schema.Trust{{EncryptData: t.EncryptData, SecretRetired: t.SecretRetired, SuccessorKeys: keys}}, err
 	},
-	clean: func(_ context.Context, r *review, want, have *trustSettings) error {
+	clean: func(_ context.Context, r *review, want, have *schema.Trust) error {
 		switch {
 		case want.SecretRetired && !have.SecretRetired:
 			r.manual("when every client has a key, run `ashlar trust retire-secret`")
@@ -43,11 +37,11 @@ var trustKind = &kind[trustSettings]{
 		}
 		return mergeSuccessorKeys(want, have)
 	},
-	check: func(_ context.Context, r *review, want, have *trustSettings) error {
+	check: func(_ context.Context, r *review, want, have *schema.Trust) error {
 		r.hasPredecessor = len(want.SuccessorKeys) > len(have.SuccessorKeys)
 		return nil
 	},
-	put: func(ctx context.Context, c *cluster, want, have *trustSettings) error {
+	put: func(ctx context.Context, c *cluster, want, have *schema.Trust) error {
 		for _, key := range want.SuccessorKeys[len(have.SuccessorKeys):] {
 			authority, _ := trust.CheckSuccessorKey([]byte(key)) // clean has checked it
 			if err := state.AddSuccessorKey(ctx, c.docs, c.secret, authority, []byte(key)); err != nil {
@@ -56,7 +50,7 @@ var trustKind = &kind[trustSettings]{
 		}
 		return c.conn.SetDataEncryption(ctx, want.EncryptData)
 	},
-	weakens: onUpdate(func(was, now *trustSettings) weakening.Effects {
+	weakens: onUpdate(func(was, now *schema.Trust) weakening.Effects {
 		return weakening.DataEncryption(was.EncryptData, now.EncryptData)
 	}),
 }
@@ -80,13 +74,13 @@ func (c *cluster) successorKeys(ctx context.Context) ([]string, error) {
 
 // dropOwnSuccessorKeys keeps the cluster from becoming its own successor, which would accept the key files of a
 // CA that a rotation has replaced.
-func dropOwnSuccessorKeys(want, have *trustSettings) {
+func dropOwnSuccessorKeys(want, have *schema.Trust) {
 	own := []byte(have.SuccessorKeys[0])
 	want.SuccessorKeys = slices.DeleteFunc(slices.Clone(want.SuccessorKeys), func(key string) bool { return trust.SameCluster([]byte(key), own) })
 }
 
 // mergeSuccessorKeys gives want the keys of the cluster, followed by its own keys from other authorities.
-func mergeSuccessorKeys(want, have *trustSettings) error {
+func mergeSuccessorKeys(want, have *schema.Trust) error {
 	merged, known := slices.Clone(have.SuccessorKeys), map[wire.KeyID]bool{}
 	for i, key := range slices.Concat(have.SuccessorKeys, want.SuccessorKeys) {
 		authority, err := trust.CheckSuccessorKey([]byte(key))

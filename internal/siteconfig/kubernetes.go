@@ -19,6 +19,6 @@ var (
 	csiDirectory = regexp.MustCompile(`^/csi/(\.incomplete/|\.deleted/)?` + csiName + `(~\w+)?$`)
 )
 
-func (i *image) ownedByKubernetes() bool { return csiImage.MatchString(i.Name) }
+func isKubernetesImage(i *schema.Image) bool { return csiImage.MatchString(i.Name) }
 
 func isKubernetesQuota(q *schema.Quota) bool { return csiDirectory.MatchString(q.Path) }

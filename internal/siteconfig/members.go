@@ -11,8 +11,7 @@ import (
 )
 
 // The settings of an item are the JSON fields of its Go type, so the file has the same names as the output
-// of -json. Their defaults, checks and other properties are in the tables of package schema. The kinds without
-// a table have them in kindInfo, stateFields, defaults and sizeKeys.
+// of -json. Their defaults, checks and other properties are in the tables of package schema.
 
 // member is a setting of a struct type.
 type member struct {
@@ -21,11 +20,8 @@ type member struct {
 	// unit is the length of 1 in a duration, and 0 in any other setting.
 	unit time.Duration
 	size bool         // the setting is a number of bytes
-	row  *field.Field // nil if no table has the setting
+	row  *field.Field // nil in a nested struct without a table
 }
-
-// sizeKeys are the settings without a table that are written with a unit such as GiB.
-var sizeKeys = []string{"bandwidth", "bytes", "size"}
 
 var memberCache sync.Map // from reflect.Type to []member
 
@@ -37,8 +33,8 @@ func membersOf(t reflect.Type) []member {
 	var all []member
 	for _, f := range reflect.VisibleFields(t) {
 		key, unit := field.KeyOf(f)
-		m := member{key: key, index: f.Index, unit: unit, size: slices.Contains(sizeKeys, key)}
-		if key == "" || slices.Contains(stateFields[t], key) {
+		m := member{key: key, index: f.Index, unit: unit}
+		if key == "" {
 			continue
 		}
 		if m.row = rowOf(t, key); m.row != nil {
@@ -66,9 +62,6 @@ func rowOf(t reflect.Type, key string) *field.Field {
 // defaultOf returns a struct whose settings are all omitted.
 func defaultOf(t reflect.Type) reflect.Value {
 	v := reflect.New(t).Elem()
-	if d, ok := defaults[t]; ok {
-		v.Set(reflect.ValueOf(d))
-	}
 	for _, m := range membersOf(t) {
 		if m.row != nil {
 			v.FieldByIndex(m.index).Set(m.row.DefaultValue())

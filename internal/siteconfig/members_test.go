@@ -3,6 +3,7 @@ package siteconfig
 import (
 	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -52,6 +53,9 @@ func change(v reflect.Value, records map[reflect.Type]bool) {
 func (k *kind[T]) roundTrip(t *testing.T, records map[reflect.Type]bool) {
 	v := defaultOf(reflect.TypeFor[T]())
 	change(v, records)
+	if !slices.ContainsFunc(membersOf(v.Type()), func(m member) bool { return m.row != nil }) {
+		t.Errorf("%s has no table in schema.All", k.name)
+	}
 	want := v.Addr().Interface().(*T)
 	if got := reread(t, k, want); !reflect.DeepEqual(got, want) {
 		t.Errorf("%s: got %+v, want %+v", k.name, got, want)

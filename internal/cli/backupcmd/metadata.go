@@ -21,6 +21,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/imagecmd"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/tools/metadatafile"
 	"github.com/ashlarfs/ashlar/report"
@@ -193,10 +195,9 @@ backups that are kept, so it can replace the oldest one.
 }
 
 func newMetadataSetCmd(inv *command.Invocation) *cobra.Command {
-	var interval time.Duration
-	var keep int
 	var directory string
 	var force bool
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set", Short: "change the interval, retention or extra directory of metadata backups",
 		Long: `Changes the given settings of automatic metadata backups.
@@ -210,12 +211,12 @@ Use a separate directory for each cluster.
   ashlar metadata set --directory ""`,
 		Args: command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			s := admin.MetadataBackupSettings{Force: force}
-			if c.Flags().Changed("interval") {
-				s.Interval = &interval
+			now, s := schema.MetadataBackups.New(given), admin.MetadataBackupSettings{Force: force}
+			if given.Has("interval") {
+				s.Interval = &now.Interval
 			}
-			if c.Flags().Changed("keep") {
-				s.Keep = &keep
+			if given.Has("keep") {
+				s.Keep = &now.Keep
 			}
 			if c.Flags().Changed("directory") {
 				s.Directory = &directory
@@ -223,8 +224,7 @@ Use a separate directory for each cluster.
 			return runMetadataSet(c.Context(), inv, s)
 		},
 	}
-	c.Flags().DurationVar(&interval, "interval", 0, "time between two backups (1h in a new cluster); 0 turns automatic backups off")
-	c.Flags().IntVar(&keep, "keep", 0, "number of backups to keep (6 in a new cluster)")
+	inv.AddSetFlags(c, given, schema.MetadataBackups.Fields)
 	c.Flags().BoolVar(&force, "force", false, "allow a lower --keep that deletes backups")
 	c.Flags().StringVar(&directory, "directory", "", `extra directory where the leader writes each backup, or "" for none`)
 	return c

@@ -14,8 +14,9 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/report"
@@ -169,12 +170,8 @@ func runDiskInfo(ctx context.Context, inv *command.Invocation, arg string) error
 	})
 }
 
-type diskSetOptions struct {
-	labels []string
-}
-
 func newDiskSetCmd(inv *command.Invocation) *cobra.Command {
-	var o diskSetOptions
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set DISK --labels LABEL,...", Short: "replace the labels of a disk",
 		Long: `Replaces all labels of a disk. Pools use labels to select their disks. Give an
@@ -186,21 +183,19 @@ labels that the node's ashlar.toml sets for this disk.
   ashlar disk set 2 --labels ""`,
 		Args: command.Args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			if !c.Flags().Changed("labels") {
-				return cmderr.Usagef("nothing to set; give --labels")
+			if len(given) == 0 {
+				return command.NothingToSet(c)
 			}
-			if err := checkLabels(o.labels); err != nil {
-				return err
-			}
+			labels := schema.Disks.New(given).Labels
 			return changeDisk(inv, a[0], "changed the labels of disk %d", func(conn *admin.Conn, id ashlar.DiskID) error {
-				if err := confirmLabels(c.Context(), inv, conn, id, o.labels); err != nil {
+				if err := confirmLabels(c.Context(), inv, conn, id, labels); err != nil {
 					return err
 				}
-				return conn.SetDiskLabels(c.Context(), id, o.labels)
+				return conn.SetDiskLabels(c.Context(), id, labels)
 			})
 		},
 	}
-	c.Flags().StringSliceVar(&o.labels, "labels", nil, "new labels, separated by commas")
+	inv.AddSetFlags(c, given, schema.Disks.Fields)
 	return c
 }
 
@@ -230,16 +225,6 @@ func confirmLabels(ctx context.Context, inv *command.Invocation, conn *admin.Con
 		leaves(t.Labels, "the cold tier of pool "+t.Pool)
 	}
 	return inv.Confirm(effects)
-}
-
-// checkLabels refuses an invalid label as wrong usage, before the cluster is contacted.
-func checkLabels(labels []string) error {
-	for _, l := range labels {
-		if !config.ValidName(l) {
-			return cmderr.Usagef("invalid label %q: %s", l, config.NameRule)
-		}
-	}
-	return nil
 }
 
 // changeDisk changes the disk that arg names, and then prints the format done with its number.

@@ -12,16 +12,19 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/report"
 )
 
-func addNewDiskFlags(c *cobra.Command, disk *admin.NewDisk) {
-	c.Flags().StringSliceVar(&disk.Labels, "labels", nil, "labels of the new disk, separated by commas")
+func addNewDiskFlags(inv *command.Invocation, c *cobra.Command, given field.Changes, disk *admin.NewDisk) {
+	inv.AddCreateFlags(c, given, schema.Disks.Fields)
 	c.Flags().BoolVar(&disk.SystemDisk, "system-disk", false, "allow the file system of the node's root or data directory")
 }
 
 func newDiskAddCmd(inv *command.Invocation) *cobra.Command {
 	var disk admin.NewDisk
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "add NODE DIRECTORY", Short: "add a disk to a running node",
 		Long: `Puts an empty directory of a chunkserver into service. Mount the disk there
@@ -32,9 +35,7 @@ first. The node remembers the disk, and data moves to it automatically.
   ashlar disk add n2 /srv/nvme1 --labels ssd`,
 		Args: command.Args(2, 2), ValidArgsFunction: inv.CompleteFirstFromStatus(chunkserverNames),
 		RunE: func(c *cobra.Command, a []string) error {
-			if err := checkLabels(disk.Labels); err != nil {
-				return err
-			}
+			disk.Labels = schema.Disks.New(given).Labels
 			disk.Path = a[1]
 			return inv.Admin(func(conn *admin.Conn) error {
 				added, err := conn.AddDisk(c.Context(), a[0], disk)
@@ -46,13 +47,14 @@ first. The node remembers the disk, and data moves to it automatically.
 			})
 		},
 	}
-	addNewDiskFlags(c, &disk)
+	addNewDiskFlags(inv, c, given, &disk)
 	return c
 }
 
 func newDiskReplaceCmd(inv *command.Invocation) *cobra.Command {
 	var disk admin.NewDisk
 	var o DrainOptions
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "replace DISK [DIRECTORY]", Short: "replace a disk of a running node",
 		Long: `Adds an empty directory on the same node, by default with the labels of DISK.
@@ -70,16 +72,14 @@ directory.
 			if err != nil {
 				return err
 			}
-			if err := checkLabels(disk.Labels); err != nil {
-				return err
-			}
+			disk.Labels = schema.Disks.New(given).Labels
 			if len(a) > 1 {
 				disk.Path = a[1]
 			}
 			return inv.Admin(func(conn *admin.Conn) error { return runDiskReplace(c.Context(), inv, conn, o, id, disk) })
 		},
 	}
-	addNewDiskFlags(c, &disk)
+	addNewDiskFlags(inv, c, given, &disk)
 	o.AddFlags(c)
 	return c
 }

@@ -25,7 +25,6 @@ import (
 var EmptyAllowed = map[string]string{
 	"ctdb":             "debug node separator",
 	"dev up":           "console mount volume",
-	"disk set":         "labels",
 	"dns test":         "resolver",
 	"events":           "key kind since",
 	"export add":       "mount",

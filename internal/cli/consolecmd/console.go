@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -34,9 +35,6 @@ console actions.`,
   ashlar console user add alice --role admin`,
 		newConsoleLoginCmd(inv), newConsoleLogoutCmd(inv), newConsoleStatusCmd(inv), inv.WithForceFlag(newConsoleReadOnlyCmd(inv)), newConsoleUserCmd(inv))
 }
-
-// Roles lists the roles of console users.
-var Roles = []string{string(access.Viewer), string(access.Operator), string(access.Admin)}
 
 func newConsoleLoginCmd(inv *command.Invocation) *cobra.Command {
 	var role string
@@ -68,7 +66,7 @@ HOST:PORT with the node's cluster port.
 		},
 	}
 	c.Flags().StringVar(&role, "role", string(access.Admin), "role of the login: viewer, operator or admin")
-	inv.CompleteFlag(c, "role", cobra.FixedCompletions(Roles, cobra.ShellCompDirectiveNoFileComp))
+	inv.CompleteFlag(c, "role", cobra.FixedCompletions(schema.Roles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 

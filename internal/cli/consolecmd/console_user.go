@@ -16,6 +16,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
@@ -31,7 +33,8 @@ func newConsoleUserCmd(inv *command.Invocation) *cobra.Command {
 }
 
 func newConsoleUserAddCmd(inv *command.Invocation) *cobra.Command {
-	var role, file string
+	var file string
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "add NAME", Short: "add a console user",
 		Long: fmt.Sprintf(`Adds a user of the web console. To change an existing user, use "ashlar console
@@ -45,16 +48,12 @@ The password is read from --password-file, from the environment variable
   ashlar console user add prometheus --password-file /etc/prometheus/ashlar.password`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteUsers(inv),
 		RunE: func(c *cobra.Command, a []string) error {
-			r, err := access.ParseRole(role)
-			if err != nil && role != "" {
-				return err
-			}
 			password, err := inv.ReadSecret(file, PasswordEnv, "password of "+a[0])
 			if err != nil {
 				return err
 			}
 			return changeAccess(c.Context(), inv, func(ctx context.Context, s access.Store) (string, error) {
-				r, err := access.AddUser(ctx, s, a[0], r, string(password))
+				r, err := access.AddUser(ctx, s, a[0], givenRole(given), string(password))
 				if errors.Is(err, ashlar.Exist) {
 					err = command.ExistsError("console user "+a[0], nil, "console user set "+a[0])
 				}
@@ -62,14 +61,14 @@ The password is read from --password-file, from the environment variable
 			})
 		},
 	}
-	c.Flags().StringVar(&role, "role", "", "viewer, operator or admin (default: viewer)")
+	inv.AddCreateFlags(c, given, schema.ConsoleUsers.Fields)
 	c.Flags().StringVar(&file, "password-file", "", "read the password from this file")
-	inv.CompleteFlag(c, "role", cobra.FixedCompletions(Roles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
 func newConsoleUserSetCmd(inv *command.Invocation) *cobra.Command {
-	var role, file string
+	var file string
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set NAME", Short: "change a console user's role or password",
 		Long: `With --role, changes the role of a console user, also for current logins. A
@@ -82,21 +81,23 @@ out. The password is read as for "ashlar console user add".
 		Example: `  ashlar console user set alice --role operator --force
   ashlar console user set bob      # asks for the new password`,
 		Args: command.Args(1, 1), ValidArgsFunction: CompleteUsers(inv),
-		RunE: func(c *cobra.Command, a []string) error { return runConsoleUserSet(c.Context(), inv, a[0], role, file) },
+		RunE: func(c *cobra.Command, a []string) error {
+			return runConsoleUserSet(c.Context(), inv, a[0], givenRole(given), file)
+		},
 	}
-	c.Flags().StringVar(&role, "role", "", "the new role: viewer, operator or admin")
+	inv.AddSetFlags(c, given, schema.ConsoleUsers.Fields)
 	c.Flags().StringVar(&file, "password-file", "", "read the new password from this file")
-	inv.CompleteFlag(c, "role", cobra.FixedCompletions(Roles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-func runConsoleUserSet(ctx context.Context, inv *command.Invocation, name, roleName, passwordFile string) (err error) {
-	var role access.Role
+// givenRole returns the value of --role, or "" without that flag.
+func givenRole(given field.Changes) access.Role {
+	return schema.ConsoleUsers.Apply(new(schema.ConsoleUser), given).Role
+}
+
+func runConsoleUserSet(ctx context.Context, inv *command.Invocation, name string, role access.Role, passwordFile string) error {
 	prompt := "new password of " + name
-	if roleName != "" {
-		if role, err = access.ParseRole(roleName); err != nil {
-			return err
-		}
+	if role != "" {
 		prompt = ""
 	}
 	password, err := inv.ReadSecret(passwordFile, PasswordEnv, prompt)

@@ -73,7 +73,6 @@ var sourcesByCommand = map[string]choiceSource{
 	"bucket proxy ADDRESS": nil, "bucket NAME": bucketChoices, "bucket create NAME": nil,
 
 	"console logout NAME": orOther(consoleUserChoices), "console user NAME": consoleUserChoices, "console user add NAME": nil,
-	"console user role": fixedChoices(consolecmd.Roles...),
 
 	"events kind": fixedChoices(admin.EventKinds()...),
 
@@ -82,7 +81,7 @@ var sourcesByCommand = map[string]choiceSource{
 
 	"fs rm VOLUME:/PATH": nil,
 
-	"image create IMAGE": nil, "image block-size": fixedChoices("512", "4096"),
+	"image create IMAGE": nil,
 
 	"key images": poolChoices, "key bucket": orOther(bucketChoices), "key create-in": pathChoices, "key clear": fixedChoices(keycmd.KeyClearNames...),
 

@@ -166,7 +166,7 @@ func proxyValues(ctx context.Context, a *admin.Conn, _ console.Call) command.Set
 
 func consoleUserValues(ctx context.Context, a *admin.Conn, call console.Call) command.SettingValues {
 	if s, err := access.Read(ctx, a); err == nil && s.Users[call.Args[0]].Role != "" {
-		return command.SettingValues{"role": string(s.Users[call.Args[0]].Role)}
+		return schema.ConsoleUsers.Texts(&schema.ConsoleUser{User: s.Users[call.Args[0]]})
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func consoleUserValues(ctx context.Context, a *admin.Conn, call console.Call) co
 func diskValues(l *choiceLookup) command.SettingValues {
 	for _, d := range l.Status.Disks {
 		if fmt.Sprint(d.ID) == l.Args[0] {
-			return command.SettingValues{"labels": strings.Join(d.Labels, "\n")}
+			return schema.Disks.Texts(&schema.Disk{Labels: d.Labels})
 		}
 	}
 	return nil
@@ -248,7 +248,7 @@ func keyValues(ctx context.Context, a *admin.Conn, call console.Call) command.Se
 
 func metadataValues(l *choiceLookup) command.SettingValues {
 	if m := l.Status.MetadataBackup; m != nil {
-		return command.SettingValues{"interval": command.ExactSpan(m.Interval, "0"), "keep": fmt.Sprint(m.Keep)}
+		return schema.MetadataBackups.Texts(new(schema.MetadataBackupOf(m)))
 	}
 	return nil
 }
@@ -342,7 +342,7 @@ func smbServerValues(ctx context.Context, a *admin.Conn, _ console.Call) command
 	if err != nil || !all.Server.Enabled {
 		return nil
 	}
-	return command.SettingValues{"name": all.Server.Name, "workgroup": all.Server.Workgroup}
+	return schema.SMBServers.Texts(&schema.SMB{SMBServer: all.Server})
 }
 
 func scheduleValues(ctx context.Context, a *admin.Conn, call console.Call) command.SettingValues {
@@ -373,7 +373,7 @@ func targetValues(l *choiceLookup) command.SettingValues {
 func trashValues(l *choiceLookup) command.SettingValues {
 	for _, r := range trashcmd.TrashRows(l.Status) {
 		if slices.Equal(l.Args, []string{r.Volume}) || r.Volume == "" && slices.Equal(l.Flags["images"], []string{r.Pool}) {
-			return command.SettingValues{"keep": command.TrashRetentionText(r.Retention)}
+			return schema.Trashes.Texts(&schema.Trash{Keep: schema.FromSeconds(r.Retention)})
 		}
 	}
 	return nil

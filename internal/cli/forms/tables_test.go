@@ -1,7 +1,6 @@
 package forms
 
 import (
-	"cmp"
 	"reflect"
 	"slices"
 	"strings"
@@ -96,11 +95,15 @@ func TestEverySettingOfEveryTableIsAFlagAndAFieldOfAForm(t *testing.T) {
 	checkTable(t, checked, schema.Alerts, "", "alert set")
 	checkTable(t, checked, schema.Buckets, "bucket create", "bucket set")
 	checkTable(t, checked, schema.ClientKeys, "key create", "")
+	checkTable(t, checked, schema.ConsoleUsers, "console user add", "console user set")
+	checkTable(t, checked, schema.Disks, "disk add", "disk set")
 	checkTable(t, checked, schema.ExportRules, "export add", "export set")
 	checkTable(t, checked, schema.Exports, "export add", "export set")
+	checkTable(t, checked, schema.Images, "image create", "")
 	checkTable(t, checked, schema.IOLimits, "", "image limit")
 	checkTable(t, checked, schema.Jobs, "backup add", "backup set")
 	checkTable(t, checked, schema.LUNs, "target lun add", "target lun set")
+	checkTable(t, checked, schema.MetadataBackups, "", "metadata set")
 	checkTable(t, checked, schema.Pools, "pool create", "pool set")
 	checkTable(t, checked, schema.Quotas, "", "quota set")
 	for _, kind := range []string{alert.Mail, alert.Webhook, alert.Program, alert.Heartbeat} {
@@ -111,13 +114,16 @@ func TestEverySettingOfEveryTableIsAFlagAndAFieldOfAForm(t *testing.T) {
 	checkTable(t, checked, schema.Scrubs, "", "scrub set")
 	checkTable(t, checked, schema.ShareParameters, "share add", "share set")
 	checkTable(t, checked, schema.Shares, "share add", "share set")
+	checkTable(t, checked, schema.SMBServers, "smb enable", "")
+	checkTable(t, checked, schema.SMBUsers, "smb user add", "")
 	checkTable(t, checked, schema.Targets, "target create", "target set")
 	checkTable(t, checked, schema.Tiers, "", "tier set")
+	checkTable(t, checked, schema.Trashes, "", "trash set")
 	checkTable(t, checked, schema.Volumes, "volume create", "volume set")
 	checkTable(t, checked, schema.Zones, "dns add", "dns set")
 	for _, row := range schema.All {
-		if !checked[row] {
-			t.Errorf("add the table with the setting %s of %v to this test", cmp.Or(row.Flag, row.Key()), row.Record())
+		if row.Flag != "" && !checked[row] {
+			t.Errorf("add the table with the setting %s of %v to this test", row.Flag, row.Record())
 		}
 	}
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/inuse"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -229,8 +231,7 @@ func printImageInfo(inv *command.Invocation, i *imageInfo) {
 }
 
 func newImageCreateCmd(inv *command.Invocation) *cobra.Command {
-	var bytes string
-	var block uint32
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "create IMAGE --size SIZE", Short: "create an image",
 		Long: `Creates an empty image. SIZE must be a multiple of the block size.
@@ -240,12 +241,12 @@ func newImageCreateCmd(inv *command.Invocation) *cobra.Command {
   ashlar image create fast/db --size 2TiB --block-size 4096`,
 		Args: command.Args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			n, err := config.ParseSize(bytes)
-			if err != nil {
-				return cmderr.Usagef("--size must give the size of the image: %v", err)
+			if !given.Has("size") {
+				return cmderr.Usagef("--size is required: give the size of the image, such as 10GiB")
 			}
+			want := schema.Images.New(given)
 			return WithImages(c.Context(), inv, func(cl *client.Client) error {
-				i, err := cl.CreateImage(c.Context(), a[0], client.CreateImage{Size: n, BlockSize: block})
+				i, err := cl.CreateImage(c.Context(), a[0], client.CreateImage{Size: want.Size, BlockSize: want.BlockSize})
 				if err != nil {
 					return err
 				}
@@ -253,8 +254,7 @@ func newImageCreateCmd(inv *command.Invocation) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&bytes, "size", "", "size of the image, such as 10GiB; at most 64TiB")
-	c.Flags().Uint32Var(&block, "block-size", 512, "logical block size in bytes: 512 or 4096")
+	inv.AddCreateFlags(c, given, schema.Images.Fields)
 	return c
 }
 

@@ -15,6 +15,8 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/sys/diskimage"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -274,7 +276,7 @@ func exportRaw(ctx context.Context, inv *command.Invocation, cl *client.Client, 
 
 func newImageImportCmd(inv *command.Invocation) *cobra.Command {
 	var format, compression string
-	var block uint32
+	given := field.Changes{}
 	var length string
 	c := &cobra.Command{
 		Use: "import FILE IMAGE", Short: "create an image from a file",
@@ -316,6 +318,7 @@ be open for writing. You can also resume an incremental import.
   ashlar image import tuesday.diff copy/disk1 --format diff`,
 		Args: command.Args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
+			block := schema.Images.New(given).BlockSize
 			if length != "" {
 				if a[0] != pipe || format != "raw" || compression != "" {
 					return cmderr.Usagef("--size works only for standard input (-) with --format raw, and without --compression")
@@ -328,7 +331,7 @@ be open for writing. You can also resume an incremental import.
 	c.Flags().StringVar(&format, "format", "auto", "format of FILE: auto (from its name), raw, diff, or a disk format such as qcow2, which FILE is checked against")
 	c.Flags().StringVar(&compression, "compression", "", "compression of FILE: gzip, xz, zstd or bzip2 (default: from its name)")
 	c.Flags().StringVar(&length, "size", "", "exact size of the disk on standard input; needs --format raw")
-	c.Flags().Uint32Var(&block, "block-size", 512, "logical block size in bytes: 512 or 4096")
+	inv.AddCreateFlags(c, given, schema.Images.Only("block-size").Fields)
 	return c
 }
 

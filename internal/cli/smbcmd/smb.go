@@ -1,7 +1,6 @@
 package smbcmd
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -9,6 +8,8 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/cli/command"
 	"github.com/ashlarfs/ashlar/internal/cli/exit"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 )
 
 // NewSMB returns `ashlar smb`.
@@ -29,7 +30,7 @@ To choose the directories to serve, see "ashlar share".`,
 }
 
 func newSMBEnableCmd(inv *command.Invocation) *cobra.Command {
-	var name, workgroup string
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "enable", Short: "start the SMB service on the gateways",
 		Long: `Starts Samba on all gateways, except gateways that have enabled = false in the
@@ -44,12 +45,12 @@ closes all open files. A domain member cannot change them.
 		Args:    command.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return changeSMBServer(c.Context(), inv, "the gateways are starting Samba; run `ashlar smb status --wait` to wait until they are ready", func(s *admin.SMBServer) {
-				s.Enabled, s.Name, s.Workgroup = true, cmp.Or(name, s.Name), cmp.Or(workgroup, s.Workgroup)
+				*s = schema.SMBServers.Apply(&schema.SMB{SMBServer: *s}, given).SMBServer
+				s.Enabled = true
 			})
 		},
 	}
-	c.Flags().StringVar(&name, "name", "", "NetBIOS name of the server (default: unchanged, initially ASHLAR)")
-	c.Flags().StringVar(&workgroup, "workgroup", "", "workgroup of the server (default: unchanged, initially WORKGROUP)")
+	inv.AddCreateFlags(c, given, schema.SMBServers.Fields)
 	return c
 }
 

@@ -17,6 +17,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -72,7 +74,7 @@ func newSMBUserSetCmd(inv *command.Invocation) *cobra.Command {
 func withSMBUser(inv *command.Invocation, change bool, c *cobra.Command) *cobra.Command {
 	c.Args, c.ValidArgsFunction = command.Args(1, 1), Complete(inv, UserNames)
 	read := passwordFlag(inv, c)
-	create := c.Flags().Bool("create-account", false, "let the gateways create the Unix account (default for a new user: if they have none)")
+	given := field.Changes{}
 	c.RunE = func(c *cobra.Command, a []string) error {
 		ctx, name := c.Context(), a[0]
 		password, err := read(name)
@@ -83,10 +85,11 @@ func withSMBUser(inv *command.Invocation, change bool, c *cobra.Command) *cobra.
 		if err != nil {
 			return err
 		}
-		u := &smbUserChange{inv: inv, name: name, hash: hash, change: change, create: *create}
-		u.automatic = !change && !c.Flags().Changed("create-account")
+		u := &smbUserChange{inv: inv, name: name, hash: hash, change: change, create: schema.SMBUsers.New(given).CreateAccount}
+		u.automatic = !change && !given.Has("create-account")
 		return inv.Admin(func(s *admin.Conn) error { return u.run(ctx, s) })
 	}
+	inv.AddCreateFlags(c, given, schema.SMBUsers.Fields)
 	return c
 }
 

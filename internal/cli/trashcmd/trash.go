@@ -18,6 +18,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli/restore"
 	"github.com/ashlarfs/ashlar/internal/cli/volumecmd"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/field"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/schema"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/report"
 )
@@ -304,8 +306,9 @@ func runTrashEmpty(ctx context.Context, inv *command.Invocation, conn *admin.Con
 }
 
 func newTrashSetCmd(inv *command.Invocation) *cobra.Command {
-	var keep, pool string
+	var pool string
 	var force bool
+	given := field.Changes{}
 	c := &cobra.Command{
 		Use: "set [VOLUME]", Short: "set how long the trash keeps deleted files or images",
 		Long: `Sets the retention of a volume's trash. It also applies if the volume itself is
@@ -325,10 +328,10 @@ empty, shortening it therefore requires --force.
 			if (len(a) == 1) == (pool != "") {
 				return cmderr.Usagef("give either a volume or --images POOL")
 			}
-			retention, err := parseTrashRetention(keep)
-			if err != nil {
-				return err
+			if !given.Has("keep") {
+				return cmderr.Usagef(`--keep is required: give a duration such as 12h or 7d, or "off"`)
 			}
+			retention := schema.Trashes.New(given).Keep
 			target := trashRow{Pool: pool}
 			if pool == "" {
 				target.Volume = a[0]
@@ -336,26 +339,11 @@ empty, shortening it therefore requires --force.
 			return inv.Admin(func(conn *admin.Conn) error { return runTrashSet(c.Context(), inv, conn, target, retention, force) })
 		},
 	}
+	inv.AddSetFlags(c, given, schema.Trashes.Fields)
 	f := c.Flags()
-	f.StringVar(&keep, "keep", "", `how long to keep deleted entries, such as 12h or 7d, or "off"`)
 	f.StringVar(&pool, "images", "", "set the retention of the deleted images in this pool")
 	f.BoolVar(&force, "force", false, "shorten the retention although the trash has entries")
 	return c
-}
-
-func parseTrashRetention(text string) (time.Duration, error) {
-	const secondsMax = 100 * 365 * 24 * 60 * 60
-	switch strings.ToLower(strings.TrimSpace(text)) {
-	case "":
-		return 0, cmderr.Usagef(`--keep is required: give a duration such as 12h or 7d, or "off"`)
-	case "off", "0":
-		return 0, nil
-	}
-	seconds, err := command.ParseSeconds(text)
-	if err != nil || seconds <= 0 || seconds > secondsMax {
-		return 0, cmderr.Usagef(`invalid --keep %q: give a duration from 1s to 100 years, such as 12h or 7d, or "off"`, text)
-	}
-	return time.Duration(seconds) * time.Second, nil
 }
 
 func runTrashSet(ctx context.Context, inv *command.Invocation, conn *admin.Conn, target trashRow, retention time.Duration, force bool) error {

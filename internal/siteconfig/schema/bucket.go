@@ -3,6 +3,7 @@ package schema
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -49,6 +50,20 @@ var Buckets = field.NewTable(func(b *admin.BucketInfo) field.Fields {
 		{Var: &b.Versions, Is: field.State, Help: "number of old versions and delete markers"},
 		{Var: &b.Uploads, Is: field.State, Help: "number of unfinished multipart uploads"},
 		{Var: &b.Unmapped, Is: field.State, Help: "number of objects whose keys are not valid paths"},
+	}
+})
+
+// S3 has the settings that apply to all buckets.
+type S3 struct {
+	MaxRetentionDays uint32         `json:"max_retention_days"`
+	TrustedProxies   []netip.Prefix `json:"trusted_proxies"`
+}
+
+// S3Services describes the settings that apply to all buckets.
+var S3Services = field.NewTable(func(s *S3) field.Fields {
+	return field.Fields{
+		{Var: &s.MaxRetentionDays, Is: field.Kept, Help: "maximum retention of new object locks"},
+		{Var: &s.TrustedProxies, Help: "proxies that may report a client's address"},
 	}
 })
 

@@ -44,6 +44,28 @@ var ExportRules = field.NewTable(func(r *admin.ExportRule) field.Fields {
 	}
 })
 
+// Keytab has the Kerberos keys of the NFS service.
+type Keytab struct {
+	Data []byte `json:"data"`
+}
+
+// Keytabs describes the keytab of the NFS service.
+var Keytabs = field.NewTable(func(k *Keytab) field.Fields {
+	return field.Fields{
+		{Var: &k.Data, Is: field.Secret, Help: "contents of the keytab file"},
+	}
+})
+
+// Principals describes the mapping of a Kerberos principal to a user.
+var Principals = field.NewTable(func(p *admin.Principal) field.Fields {
+	return field.Fields{
+		{Var: &p.Name, Is: field.Required, Help: "principal, such as alice@EXAMPLE.COM"},
+		{Var: &p.UID, Is: field.Required, Help: "user ID"},
+		{Var: &p.GID, Is: field.Required, Help: "ID of the primary group"},
+		{Var: &p.Groups, Help: "IDs of the supplementary groups"},
+	}
+})
+
 var (
 	squashes   = words(admin.SquashRoot, admin.SquashAll, admin.SquashNone)
 	flavors    = []string{admin.SecSys, admin.SecKrb5, admin.SecKrb5i, admin.SecKrb5p}

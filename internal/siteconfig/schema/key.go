@@ -147,3 +147,13 @@ func parseUnixID(text string) (*uint32, error) {
 	}
 	return new(uint32(n)), nil
 }
+
+// RevokedKeys describes the record of a revoked key.
+var RevokedKeys = field.NewTable(func(k *admin.RevokedKey) field.Fields {
+	return field.Fields{
+		{Var: &k.ID, Is: field.Required, Help: "access key, or ID of a client key"},
+		{Var: &k.Name, Is: field.Required, Help: "name that the key had"},
+		{Var: &k.S3, Help: "the key was an S3 key"},
+		{Var: &k.Revoked, Help: "time of the revocation"},
+	}
+})

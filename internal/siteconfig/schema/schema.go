@@ -12,12 +12,17 @@ import (
 
 // All has the rows of all tables.
 var All = slices.Concat(
-	Pools.Fields, Tiers.Fields, Volumes.Fields, Quotas.Fields, Scrubs.Fields,
+	Trusts.Fields, Encryptions.Fields, Disks.Fields, MetadataBackups.Fields,
+	Pools.Fields, Tiers.Fields, Scrubs.Fields,
+	Volumes.Fields, Quotas.Fields, OwnerQuotas.Fields, DirectoryPools.Fields, Trashes.Fields,
+	Images.Fields, IOLimits.Fields, ImageOwners.Fields,
 	Addresses.Fields, Zones.Fields,
-	Exports.Fields, ExportRules.Fields, Shares.Fields, ShareParameters.Fields, Buckets.Fields,
-	Targets.Fields, LUNs.Fields, IOLimits.Fields,
-	ClientKeys.Fields, S3Keys.Fields,
-	Schedules.Fields, Jobs.Fields, Alerts.Fields, Receivers.Fields,
+	Exports.Fields, ExportRules.Fields, Keytabs.Fields, Principals.Fields,
+	Shares.Fields, ShareParameters.Fields, SMBServers.Fields, SMBUsers.Fields, SMBGrants.Fields,
+	Buckets.Fields, S3Services.Fields,
+	Targets.Fields, LUNs.Fields, CHAPAccounts.Fields, Discoveries.Fields, Portals.Fields,
+	ClientKeys.Fields, S3Keys.Fields, RevokedKeys.Fields,
+	Schedules.Fields, Jobs.Fields, Alerts.Fields, Receivers.Fields, Consoles.Fields, ConsoleUsers.Fields,
 )
 
 // words converts constants to the Choices of a row.

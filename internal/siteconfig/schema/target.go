@@ -76,12 +76,39 @@ var LUNs = field.NewTable(func(l *admin.LUN) field.Fields {
 	}
 })
 
-// IOLimits describes the limits of an image.
-var IOLimits = field.NewTable(func(l *admin.IOLimits) field.Fields {
+// CHAPAccount is an iSCSI account with its secret in plain text.
+type CHAPAccount struct {
+	Name   string `json:"name"`
+	Secret string `json:"secret"`
+}
+
+// CHAPAccounts describes an iSCSI account.
+var CHAPAccounts = field.NewTable(func(a *CHAPAccount) field.Fields {
 	return field.Fields{
-		{Var: &l.IOPS, Flag: "iops", Zero: "0", Help: "maximum requests per second; 0 means no limit"},
-		{Var: &l.Bandwidth, Flag: "bandwidth", Type: field.Size, Zero: "0", Help: "maximum bytes per second, such as 100MiB; 0 means no limit"},
-		{Var: &l.BurstMS, Flag: "burst", Unit: time.Millisecond, Zero: "0", Help: "allow bursts, by saving up unused I/O for at most this time (default 1s)"},
+		{Var: &a.Name, Is: field.Required, Help: "name of the account"},
+		{Var: &a.Secret, Is: field.Secret, Help: "CHAP secret"},
+	}
+})
+
+// Discovery has the accounts of iSCSI discovery sessions.
+type Discovery struct {
+	Accounts []string `json:"accounts"`
+	Outgoing string   `json:"outgoing"`
+}
+
+// Discoveries describes the authentication of iSCSI discovery sessions.
+var Discoveries = field.NewTable(func(d *Discovery) field.Fields {
+	return field.Fields{
+		{Var: &d.Accounts, Help: "CHAP accounts that initiators may use"},
+		{Var: &d.Outgoing, Help: "account with which the gateways authenticate themselves in mutual CHAP"},
+	}
+})
+
+// Portals describes an address at which the gateways serve iSCSI.
+var Portals = field.NewTable(func(p *admin.Portal) field.Fields {
+	return field.Fields{
+		{Var: &p.Addr, Is: field.Required, Help: "host and port"},
+		{Var: &p.Made, Is: field.State, Help: "number that orders the portals by age"},
 	}
 })
 

@@ -104,3 +104,58 @@ var Quotas = field.NewTable(func(q *Quota) field.Fields {
 		{Var: &q.Inodes, Flag: "inodes", Zero: "none", Help: "maximum number of files, directories and symbolic links; none or 0 is unlimited"},
 	}
 })
+
+// OwnerQuota has the limits that are set for a user, a group or a default. An omitted limit comes from
+// the default, and 0 means unlimited.
+type OwnerQuota struct {
+	Volume  string  `json:"volume"`
+	ID      uint32  `json:"id"`
+	Default bool    `json:"default"`
+	Bytes   *uint64 `json:"bytes"`
+	Inodes  *uint64 `json:"inodes"`
+}
+
+// OwnerQuotas describes the quota of a user or a group.
+var OwnerQuotas = field.NewTable(func(q *OwnerQuota) field.Fields {
+	return field.Fields{
+		{Var: &q.Volume, Is: field.Required, Help: "volume in which the limits apply"},
+		{Var: &q.ID, Help: "user ID or group ID"},
+		{Var: &q.Default, Help: "the limits apply to all users or groups that have none"},
+		{Var: &q.Bytes, Type: field.Size, Help: "maximum total size of the files"},
+		{Var: &q.Inodes, Help: "maximum number of files, directories and symbolic links"},
+	}
+})
+
+// DirectoryPool is the assignment of a pool to a directory.
+type DirectoryPool struct {
+	Volume string `json:"volume"`
+	Path   string `json:"path"`
+	Pool   string `json:"pool"`
+}
+
+// DirectoryPools describes the assignment of a pool to a directory.
+var DirectoryPools = field.NewTable(func(d *DirectoryPool) field.Fields {
+	return field.Fields{
+		{Var: &d.Volume, Is: field.Required, Help: "volume that contains the directory"},
+		{Var: &d.Path, Is: field.Required, Help: "path of the directory in the volume"},
+		{Var: &d.Pool, Is: field.Required, Help: "pool for new files in the directory"},
+	}
+})
+
+// Trash has the retention of a volume's trash, or of a pool's deleted images. In the configuration file, it is
+// [Volume.Trash] or [Pool.ImageTrash].
+type Trash struct{ Keep time.Duration }
+
+// Trashes describes a trash.
+var Trashes = field.NewTable(func(t *Trash) field.Fields {
+	return field.Fields{
+		{
+			Var: &t.Keep, Flag: "keep", Is: field.Kept, Zero: "off", Check: satisfies(isTrashRetention, "must be whole seconds, and at most 100 years"),
+			Help: `how long to keep deleted entries, such as 12h or 7d, or "off"`,
+		},
+	}
+})
+
+func isTrashRetention(d time.Duration) bool {
+	return d%time.Second == 0 && d <= 100*365*daySeconds*time.Second
+}
