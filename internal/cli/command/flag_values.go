@@ -18,7 +18,7 @@ import (
 
 // A flag that restricts access usually restricts nothing when it is absent, so --users "$TEAM" with an unset
 // variable would admit everybody. Every flag that takes text therefore refuses an empty value, unless
-// emptyAllowed lists it, or its row is field.Clearable.
+// EmptyAllowed lists it, or its row is field.Clearable.
 
 // EmptyAllowed lists, by command, the flags for which an empty value means "none" or "the default". Never add a
 // flag that limits who may connect or what a client may do.

@@ -38,7 +38,7 @@ type offer struct {
 	needed string                    // a flag that only its form requires
 	fixed  map[string]string         // flags that it is always given
 	args   string                    // in place of those of its usage
-	secret string                    // what it reads by readSecret
+	secret string                    // label of the secret that the command reads
 	noFile bool                      // it would take VOLUME:/PATH, and tell who is no admin of any file
 	silent bool                      // the masters make no event of it, so the console does
 	check  func(args []string) error // refuses arguments that only a terminal accepts

@@ -33,7 +33,7 @@ func (s *saved) Fields(c *wire.Codec) {
 	wire.Blob(c, &s.Value, savedValueMax)
 }
 
-// SetKey writes a versioned key. All such writes must use set or unset.
+// SetKey writes a versioned key. All such writes must use SetKey or DeleteKey.
 func (o *Op) SetKey(k, value []byte) {
 	if o.Snapshots().beforeChange(k, value) {
 		o.Tx.Set(k, value)
