@@ -23,7 +23,7 @@ var superseded = []string{
 	"9fe2c60a", "addb3d48", "a303b5b9", // 0.12.0
 	"25c12f1d",                                     // 0.13.0
 	"98b44956", "fb3df403", "1d0c2841", "47652359", // 0.14.0
-	"86fac372", // 0.16.0
+	"86fac372", "9701d88f", // 0.16.0
 }
 
 // TestWhatWasStoredOpensWhole opens a copy of the directories that released commits have
