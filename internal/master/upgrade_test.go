@@ -179,7 +179,7 @@ func TestAClientOfThePreviousReleaseCannotRemoveASettingOfThisRelease(t *testing
 		}
 		for name, writes := range map[string][]write{
 			"s3key/newer":       {{current, set, false}, {previous, removed, true}, {current, removed, false}},
-			"s3key/older":       {{previous, set, false}, {previous, removed, false}},
+			"bucket/older":      {{previous, set, false}, {previous, removed, false}},
 			"smb/share/unset":   {{current, unset, false}, {previous, removed, false}},
 			"smb/share/known":   {{current, set, false}, {previous, changed, false}, {previous, removed, false}},
 			"bucket/rewritten":  {{previous, removed, false}, {current, set, false}, {previous, removed, true}},
@@ -197,6 +197,32 @@ func TestAClientOfThePreviousReleaseCannotRemoveASettingOfThisRelease(t *testing
 					t.Errorf("%s, write %d: got %v, want a refusal: %t", name, n, err, w.refused)
 				}
 			}
+		}
+	})
+}
+
+func TestAClientOfThePreviousReleaseCannotCreateOrRevokeAnS3Key(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		previous := c.dialConfig(masterconn.Config{RPC: c.previousRelease(wire.RoleClient, "previous"), Name: "previous"})
+		var stored wire.DocumentsReply
+		put := func(by *masterconn.Conn, value string) error {
+			doc := wire.Document{Name: wire.S3KeyDocuments + "app", Version: stored.Revision, Value: []byte(value), Delete: value == ""}
+			return by.Do(c.ctx(), root, &wire.PutDocuments{Documents: []wire.Document{doc}}, &stored)
+		}
+		const refusal = "cannot create or revoke S3 keys"
+		if err := put(previous, `{"a":1}`); err == nil || !strings.Contains(err.Error(), refusal) {
+			t.Fatalf("create: got %v, want %q", err, refusal)
+		}
+		if err := put(c.dial("current"), `{"a":1}`); err != nil {
+			t.Fatal(err)
+		}
+		if err := put(previous, `{"a":2}`); err != nil {
+			t.Fatalf("change: %v", err)
+		}
+		if err := put(previous, ""); err == nil || !strings.Contains(err.Error(), refusal) {
+			t.Fatalf("revoke: got %v, want %q", err, refusal)
 		}
 	})
 }

@@ -193,7 +193,6 @@ func keepsNewerSettings(old, present *harness.Fixture) {
 	old.Check(os.WriteFile(site, []byte("[trust]\nencrypt_data = false\n"), 0o644))
 	present.Ashlar("bucket", "create", "photos", "work:/photos")
 	present.Ashlar("key", "create", "owned", "--s3", "--bucket", "photos", "--owner", "ops")
-	old.Ashlar("key", "create", "plain", "--s3", "--bucket", "photos")
 	conn, err := admin.Connect(present.ClientFile())
 	present.Check(err)
 	defer conn.Close()
@@ -203,9 +202,11 @@ func keepsNewerSettings(old, present *harness.Fixture) {
 	}))
 	before := present.Ashlar("config", "export")
 	for command, want := range map[string]string{
-		"export add work:/dir --to 192.0.2.1": "would remove the setting directory",
-		"key set owned --read-only":           "would remove the setting owner",
-		"config apply --force " + site:        "turn off encryption in transit",
+		"export add work:/dir --to 192.0.2.1":   "would remove the setting directory",
+		"key set owned --read-only":             "would remove the setting owner",
+		"key revoke owned":                      "cannot create or revoke S3 keys",
+		"key create other --s3 --bucket photos": "cannot create or revoke S3 keys",
+		"config apply --force " + site:          "turn off encryption in transit",
 	} {
 		if out, err := old.Try(strings.Fields(command)...); err == nil || !strings.Contains(out+err.Error(), want) {
 			old.T.Errorf("ashlar %s of the latest release: got %q and the error %v, want the refusal %q", command, out, err, want)
@@ -214,8 +215,8 @@ func keepsNewerSettings(old, present *harness.Fixture) {
 	if after := present.Ashlar("config", "export"); after != before {
 		old.T.Errorf("the refused commands have changed the configuration from\n%s\nto\n%s", before, after)
 	}
-	old.Ashlar("key", "set", "plain", "--read-only")
-	old.Ashlar("key", "revoke", "owned")
+	old.Ashlar("bucket", "set", "photos", "--versioning", "enabled")
+	old.Ashlar("key", "revoke", "app")
 	present.Ashlar("image", "snapshot", "create", "base@second")
 	old.Ashlar("image", "snapshot", "delete", "base@second")
 }

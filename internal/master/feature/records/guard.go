@@ -24,6 +24,9 @@ import (
 // putDocuments serves wire.PutDocuments.
 func (d *Watcher) putDocuments(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
 	for _, doc := range o.Body.(*wire.PutDocuments).Documents {
+		if err := checkS3KeyChange(by.Build, doc); err != nil {
+			return nil, err
+		}
 		if by.Build.Capability < wire.LatestCapability && !doc.Delete && isGuarded(doc.Name) {
 			if err := d.checkRewrite(by.Build, doc); err != nil {
 				return nil, err
@@ -31,6 +34,16 @@ func (d *Watcher) putDocuments(ctx context.Context, by *rpc.Peer, o *wire.Operat
 		}
 	}
 	return d.l.Evaluate(ctx, by, o, nil)
+}
+
+// checkS3KeyChange refuses to create or revoke an S3 key for a client that neither reads nor writes the
+// records of revoked keys. It could make a revoked key valid again.
+func checkS3KeyChange(client wire.Build, doc wire.Document) error {
+	if client.Capability >= wire.BaseCapability || !strings.HasPrefix(doc.Name, wire.S3KeyDocuments) || doc.Version != 0 && !doc.Delete {
+		return nil
+	}
+	return ashlar.E("change", ashlar.Invalid, doc.Name, fmt.Errorf(
+		"this client (release %v) cannot create or revoke S3 keys; run the command on a node, or use release %s or later", client, wire.BaseCapability.Since()))
 }
 
 // isGuarded excludes the records of images and their publications, which running clients must be able to rewrite.
