@@ -54,7 +54,7 @@ func ParseDuration(text string) (time.Duration, error) {
 		return 0, invalid
 	}
 	if long+float64(short) >= math.MaxInt64 {
-		return 0, fmt.Errorf("the duration %q is too long: the limit is 292 years", text)
+		return 0, fmt.Errorf("the duration %q is %w: the limit is 292 years", text, ErrTooLarge)
 	}
 	return time.Duration(long) + short, nil
 }

@@ -1,11 +1,15 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 )
+
+// ErrTooLarge is the cause of the error for a size or duration that is well-formed, but overflows.
+var ErrTooLarge = errors.New("too large")
 
 // ParseSize reads a number of bytes as people write it: "4096", "64KiB",
 // "1 GiB", "10GB", "1.5TiB". Units are those of IEC (KiB, MiB, GiB, TiB, also
@@ -23,7 +27,7 @@ func ParseSize(s string) (uint64, error) {
 		return 0, fmt.Errorf("%q is not a valid size: use a number of bytes, or a number with a unit such as 64MiB", s)
 	}
 	if f*mult >= math.MaxInt64 {
-		return 0, fmt.Errorf("the size %q is too large", s)
+		return 0, fmt.Errorf("the size %q is %w", s, ErrTooLarge)
 	}
 	if whole, err := strconv.ParseUint(num, 10, 64); err == nil {
 		return whole * uint64(mult), nil

@@ -87,6 +87,9 @@ func (f *Field) parse(text string) (reflect.Value, error) {
 }
 
 func (f *Field) parseNumber(text string, v reflect.Value) error {
+	if strings.HasPrefix(strings.TrimSpace(text), "-") {
+		return errors.New("must not be negative")
+	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	expected := "a whole number"
 	switch f.Type {
@@ -95,18 +98,18 @@ func (f *Field) parseNumber(text string, v reflect.Value) error {
 		expected = "a number of bytes, with or without a unit such as MiB"
 	case Duration:
 		var d time.Duration
-		if d, err = config.ParseDuration(text); err == nil && (d < 0 || d%f.Unit != 0) {
-			return fmt.Errorf("must be a positive multiple of %v", f.Unit)
+		if d, err = config.ParseDuration(text); err == nil && d%f.Unit != 0 {
+			return fmt.Errorf("must be a multiple of %v", f.Unit)
 		}
 		n, expected = uint64(d/f.Unit), "a time with a unit, such as 30s or 7d"
 	}
 	switch {
+	case errors.Is(err, strconv.ErrRange), errors.Is(err, config.ErrTooLarge), err == nil && !SetNumber(v, n):
+		return errors.New("the number is too large")
 	case err != nil && strings.TrimPrefix(f.Zero, "0") != "":
 		return fmt.Errorf("must be %s, or %s", expected, f.Zero)
 	case err != nil:
 		return errors.New("must be " + expected)
-	case !SetNumber(v, n):
-		return errors.New("the number is too large")
 	}
 	return nil
 }
