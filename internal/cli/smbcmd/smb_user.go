@@ -86,7 +86,8 @@ func withSMBUser(inv *command.Invocation, change bool, c *cobra.Command) *cobra.
 			return err
 		}
 		u := &smbUserChange{inv: inv, name: name, hash: hash, change: change, create: schema.SMBUsers.New(given).CreateAccount}
-		u.automatic = !change && !given.Has("create-account")
+		u.explicit = given.Has("create-account")
+		u.automatic = !change && !u.explicit
 		return inv.Admin(func(s *admin.Conn) error { return u.run(ctx, s) })
 	}
 	inv.AddCreateFlags(c, given, schema.SMBUsers.Fields)
@@ -99,6 +100,7 @@ type smbUserChange struct {
 	name           string
 	hash           []byte
 	change, create bool
+	explicit       bool // the user has given a value for create
 	automatic      bool // a new user gets an account if the gateways have none
 	added          bool
 }
@@ -152,10 +154,10 @@ func (u *smbUserChange) store(ctx context.Context, a *admin.Conn) error {
 	}
 	docs := command.CheckedStore(a, admin.ReadSMB, func(was, now *admin.SMB) error {
 		u.added = len(now.Users) > len(was.Users)
-		return checkSMBUser(was.Users, u.name, u.change, secret, u.hash, u.create)
+		return u.check(was.Users, secret)
 	})
-	if u.create {
-		return admin.PutSMBUserAccount(ctx, docs, secret, u.name, u.hash, true)
+	if u.setsAccount() {
+		return admin.PutSMBUserAccount(ctx, docs, secret, u.name, u.hash, u.create)
 	}
 	return admin.PutSMBUserHash(ctx, docs, secret, u.name, u.hash)
 }
@@ -168,17 +170,20 @@ func mentionsUser(all *admin.SMB, name string) bool {
 		})
 }
 
-// checkSMBUser refuses to change a missing user, and to add a user who exists with other settings.
-func checkSMBUser(all []admin.SMBUser, name string, change bool, secret, hash []byte, create bool) error {
-	i := slices.IndexFunc(all, func(u admin.SMBUser) bool { return strings.EqualFold(u.Name, name) })
-	if i < 0 && change {
-		return cmderr.Hintf(ashlar.E("user", ashlar.NotExist, name, nil), "add the user with `ashlar smb user add`")
+// setsAccount reports whether the change decides if the gateways create the user's Unix account.
+func (u *smbUserChange) setsAccount() bool { return u.create || u.explicit }
+
+// check refuses to change a missing user, and to add a user who exists with other settings.
+func (u *smbUserChange) check(all []admin.SMBUser, secret []byte) error {
+	i := slices.IndexFunc(all, func(o admin.SMBUser) bool { return strings.EqualFold(o.Name, u.name) })
+	if i < 0 && u.change {
+		return cmderr.Hintf(ashlar.E("user", ashlar.NotExist, u.name, nil), "add the user with `ashlar smb user add`")
 	}
-	if i < 0 || change {
+	if i < 0 || u.change {
 		return nil
 	}
-	if old, err := all[i].Hash(secret); err != nil || !bytes.Equal(old, hash) || all[i].Name != name || create && !all[i].CreateAccount {
-		return command.ExistsError("SMB user "+name, nil, "smb user set "+all[i].Name)
+	if old, err := all[i].Hash(secret); err != nil || !bytes.Equal(old, u.hash) || all[i].Name != u.name || u.setsAccount() && u.create != all[i].CreateAccount {
+		return command.ExistsError("SMB user "+u.name, nil, "smb user set "+all[i].Name)
 	}
 	return nil
 }
