@@ -133,7 +133,13 @@ func (b *Browser) SignIn(link string) {
 // Press has the keyboard press keys on what a selector finds.
 func (b *Browser) Press(selector, keys string) {
 	b.t.Helper()
-	b.Await(fmt.Sprintf(`(e => (e.focus(), e === document.activeElement))(document.querySelector(%q))`, selector))
+	b.pressOn(fmt.Sprintf(`document.querySelector(%q)`, selector), keys)
+}
+
+// pressOn is Press for the element that an expression returns.
+func (b *Browser) pressOn(element, keys string) {
+	b.t.Helper()
+	b.Await(fmt.Sprintf(`(e => (e.focus(), e === document.activeElement))(%s)`, element))
 	run(b, chromedp.KeyEvent(keys))
 }
 
@@ -161,8 +167,14 @@ func (b *Browser) Download(selector, file string) (content []byte) {
 // Follow presses Enter on a link or button, and waits for the next page.
 func (b *Browser) Follow(selector string) {
 	b.t.Helper()
+	b.FollowElement(fmt.Sprintf(`document.querySelector(%q)`, selector))
+}
+
+// FollowElement is Follow for the element that an expression returns.
+func (b *Browser) FollowElement(element string) {
+	b.t.Helper()
 	b.Eval(`window.left = true`)
-	b.Press(selector, "\r")
+	b.pressOn(element, "\r")
 	b.Await(`!window.left && document.readyState === "complete"`)
 }
 

@@ -33,8 +33,7 @@ func (c *cluster) volume() *client.Volume {
 // press follows the link or button of the file browser with a text or a label.
 func (u *user) press(name string) {
 	u.t.Helper()
-	u.Await(fmt.Sprintf(`[...document.querySelectorAll("main :is(a, button)")].some(e => (e.ariaLabel ?? e.textContent) === %q && (e.id = "pressed"))`, name))
-	u.Follow("#pressed")
+	u.FollowElement(fmt.Sprintf(`[...document.querySelectorAll("main :is(a, button)")].find(e => (e.ariaLabel ?? e.textContent) === %q)`, name))
 }
 
 func (c *cluster) hasContents(file, want string) {
