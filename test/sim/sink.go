@@ -32,7 +32,7 @@ type sink struct {
 func newSink(name string) (*sink, error) {
 	s := &sink{kept: name != ""}
 	if !s.kept {
-		name = filepath.Join(os.TempDir(), fmt.Sprintf("ashlar-sim-%d-%p", os.Getpid(), s))
+		name = filepath.Join(os.TempDir(), fmt.Sprintf("ashlar-sim-%d-%p", unix.Getpid(), s)) // os.Getpid is constant here
 	}
 	var err error
 	if s.file, err = os.Create(name); err != nil {

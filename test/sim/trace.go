@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"hash/crc32"
 	"hash/fnv"
 	"io"
 	"strconv"
@@ -11,9 +12,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
 
-// Trace is what happened, as a hash: every delivery, every change of a disk,
-// every fault, every answer to a client, each with its time. Two runs with one
-// hash were one run.
+// Trace is a hash of all events with their times: packets, changes of disks with the written bytes,
+// faults, and replies to clients. Two runs with the same hash are identical.
 type Trace struct {
 	start time.Time
 
@@ -48,7 +48,8 @@ func (t *Trace) addPacket(from, to string, s *segment) {
 func (t *Trace) addDiskChange(host string, op errfs.Op) {
 	b := appendWords(make([]byte, 0, lineSize), "disk", host, strconv.FormatUint(uint64(op.Kind), 16), op.Path)
 	b = append(strconv.AppendInt(b, op.Off, 10), ' ')
-	t.addLine(strconv.AppendInt(b, int64(op.Len), 10))
+	b = append(strconv.AppendInt(b, int64(op.Len), 10), ' ')
+	t.addLine(strconv.AppendUint(b, uint64(crc32.ChecksumIEEE(op.Data)), 16))
 }
 
 // appendWords appends each word and a space.

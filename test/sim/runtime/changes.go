@@ -73,6 +73,13 @@ var changes = []change{
 	{"time.go", 1, "func time_runtimeNow() (sec int64, nsec int32, mono int64) {\n",
 		"func time_runtimeNow() (sec int64, nsec int32, mono int64) {\n	if !simBegun && getg().bubble == nil {\n		return 946684800, 0, 1\n	}\n"},
 
+	// Clients send and store their process ID, host name and user, so every run has the same ones.
+	{"../os/exec.go", 1, "{ return syscall.Getpid() }", "{ return 1000 }"},
+	{"../os/sys.go", 1, "	return hostname()\n", "	return \"sim\", nil\n"},
+	{"../os/proc.go", 1, "{ return syscall.Getuid() }", "{ return 0 }"},
+	{"../os/proc.go", 1, "{ return syscall.Geteuid() }", "{ return 0 }"},
+	{"../os/proc.go", 1, "{ return syscall.Getegid() }", "{ return 0 }"},
+
 	// How many threads there are depends on the kernel. What they need is not
 	// taken from the heap, so that addresses in it do not: maps with pointers
 	// for keys are walked in an order that follows from them.

@@ -70,7 +70,7 @@ func write(out string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		to := filepath.Join(out, filepath.Base(name))
+		to := copyName(out, name)
 		if err := os.WriteFile(to, []byte(text), 0o644); err != nil {
 			return "", err
 		}
@@ -85,7 +85,7 @@ func write(out string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		to := filepath.Join(out, strings.ReplaceAll(name, string(filepath.Separator), "_"))
+		to := copyName(out, name)
 		if err := os.WriteFile(to, []byte(text), 0o644); err != nil {
 			return "", err
 		}
@@ -97,6 +97,11 @@ func write(out string) (string, error) {
 	}
 	name := filepath.Join(out, "overlay.json")
 	return name, os.WriteFile(name, b, 0o644)
+}
+
+// copyName returns the path of the changed copy of a file. Files of different packages can have the same base name.
+func copyName(out, name string) string {
+	return filepath.Join(out, strings.ReplaceAll(name, string(filepath.Separator), "_"))
 }
 
 // changed returns a file of the runtime with its changes made.

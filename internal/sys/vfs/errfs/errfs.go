@@ -54,7 +54,8 @@ type Op struct {
 	Path string
 	Off  int64
 	Len  int
-	Now  bool // a ReadNow: it does not wait, and any error means that it can not be done
+	Data []byte // what a Write writes; valid only during the call
+	Now  bool   // a ReadNow: it does not wait, and any error means that it can not be done
 }
 
 // Injector is asked before each operation. Its error is returned instead of
@@ -285,7 +286,7 @@ func (f *errFile) ReadNow(p []byte, off int64) bool {
 }
 
 func (f *errFile) WriteAt(p []byte, off int64) (int, error) {
-	bit, err := f.ask(Write, off, len(p))
+	bit, err := f.e.judge(Op{Kind: Write, Path: f.name, Off: off, Len: len(p), Data: p})
 	if err != nil {
 		return 0, err
 	}
