@@ -19,7 +19,7 @@ var libraries = map[string][]string{
 	"golang.org/x/text/encoding/unicode": {"internal/sys/textenc"},
 	"github.com/chromedp":                {"test/harness/browser"},
 	"github.com/minio/crc64nvme":         {"internal/gateway/s3/checksum"},
-	"github.com/zeebo/xxh3":              {"internal/gateway/s3/checksum"},
+	"github.com/zeebo/xxh3":              {"internal/gateway/s3/checksum", "internal/chunkserver/store"},
 	"filippo.io/age":                     {"internal/backup", "internal/wire/backupfile/agefile"},
 	"github.com/klauspost/reedsolomon":   {"internal/chunkserver/stripe"},
 	"github.com/miekg/dns":               {"internal/gateway/dns"},

@@ -1,0 +1,83 @@
+package store
+
+import (
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+)
+
+// Release says that a stripe has the blocks of a layer's extents. Only their versions and their ranges
+// matter, which must be whole blocks.
+type Release struct {
+	Layer   ashlar.LayerID
+	Stripe  string
+	Extents extent.List
+}
+
+// Release durably makes extents cold, and frees their blocks (I-18). It changes only those that still have
+// the named version, and gives them no new one. A cold extent moves to the new stripe. Each layer may be named once.
+func (s *Store) Release(id ashlar.PGID, releases []Release) error {
+	named := map[ashlar.LayerID]bool{}
+	for _, r := range releases {
+		if named[r.Layer] || !wholeBlocks(r.Extents) {
+			return ashlar.E("release blocks of", ashlar.Invalid, s.dir, fmt.Errorf("layer %d is named twice, or its extents are not whole blocks in ascending order", r.Layer))
+		}
+		named[r.Layer] = true
+	}
+	return s.exclusive(func() error {
+		// Later transactions hide what this changes in the index.
+		if err := s.checkpoint(nil); err != nil {
+			return err
+		}
+		b, serial := s.disk.Begin(), s.group(id).serial.Load()
+		for _, r := range releases {
+			l, err := s.index.Layer(index.LayerKey{Group: serial, ID: r.Layer})
+			if b.Check(err); l == nil {
+				continue
+			}
+			for _, p := range l.Parts {
+				_, err := s.index.Overlaps(p, r.Extents, index.NoLimit, func(run, old extent.List) {
+					if cold := coldParts(old, run, r.Stripe); len(cold) > 0 {
+						b.Replace(p, old, cold.Over(old))
+					}
+				})
+				b.Check(err)
+			}
+		}
+		return s.fail(b.Commit())
+	})
+}
+
+func wholeBlocks(list extent.List) bool {
+	for i := range list {
+		if !withinChunk(list[i].Start, list[i].End) || list[i].Start < list[:i].End() {
+			return false
+		}
+	}
+	return true
+}
+
+// coldParts returns the parts of old that have the version of a released extent, as cold extents.
+func coldParts(old, released extent.List, stripe string) (cold extent.List) {
+	for _, r := range released {
+		for _, e := range old.Overlapping(r.Start, r.End) {
+			if e.Version == r.Version && (e.Kind == extent.Data || e.Kind == extent.Cold) {
+				e.Kind, e.Stripe, e.Offset = extent.Cold, stripe, 0
+				cold = append(cold, e.Slice(r.Start, r.End))
+			}
+		}
+	}
+	return cold
+}
+
+// Stripes returns the bytes that a group references in each stripe. No crash brings back a stripe that it omits.
+func (s *Store) Stripes(id ashlar.PGID) (map[string]uint64, error) {
+	var stripes map[string]uint64
+	err := s.exclusive(func() (err error) {
+		stripes, err = s.index.Stripes(s.group(id).serial.Load())
+		return err
+	})
+	return stripes, err
+}

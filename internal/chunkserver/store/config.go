@@ -1,0 +1,89 @@
+package store
+
+import (
+	"cmp"
+	"log/slog"
+	"path"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/sorted"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+// Config says where a store is, and how it works.
+type Config struct {
+	FS vfs.FS
+	// Dir is an existing directory.
+	Dir    string
+	Engine sorted.Engine
+	// IndexDir is a directory on a faster disk for the first copy of the index, or "". Only this store may use it.
+	IndexDir string
+	// Rotational says that the disk is a hard disk.
+	Rotational bool
+	Stripes    StripeReader // nil makes the reads of cold blocks fail
+	Sizes      Sizes
+	// Manual starts no background work, for tests that must be repeatable. They call Step instead.
+	Manual bool
+	Clock  clock.Clock  // nil for the machine's
+	Logger *slog.Logger // nil for none
+
+	total uint64
+}
+
+// Sizes are the limits of a store, in bytes unless stated. A zero field gets a default that suits the disk.
+type Sizes struct {
+	// Journal is the size of each copy of the journal. It is fixed when the store is created.
+	Journal uint64
+	// Inline is the largest write whose blocks go into the journal.
+	Inline  uint64
+	Segment uint64
+	// Unsynced bounds the frames that a start must verify.
+	Unsynced uint64
+	// Reserve is the free space that new data leaves.
+	Reserve uint64
+	Ballast uint64
+	// Cache is the memory for decoded rows and checksums.
+	Cache int
+	// Cost bounds a checkpoint and a step of the cleaner, in lookups.
+	Cost int
+	// Writers is the number of segments that receive frames at a time.
+	Writers int
+	// Pieces is the number of pieces above which the cleaner rewrites a MiB. The default on an SSD is no limit.
+	Pieces int
+}
+
+func (c Config) withDefaults() (Config, error) {
+	u, err := c.FS.Usage(c.Dir)
+	c.total = u.Total
+	share := func(divisor, least, most uint64) uint64 {
+		return extent.RoundDown(min(max(u.Total/divisor, least), most))
+	}
+	s := &c.Sizes
+	if c.Rotational {
+		// A lookup and an overwrite take a seek each, and a sync waits for all unsynced frames.
+		s.Cost, s.Unsynced, s.Pieces = cmp.Or(s.Cost, 2048), cmp.Or(s.Unsynced, 64<<20), cmp.Or(s.Pieces, 16)
+	}
+	s.Journal = cmp.Or(s.Journal, share(128, 2<<20, 160<<20))
+	s.Inline = cmp.Or(s.Inline, 64<<10-extent.BlockSize)
+	s.Segment = cmp.Or(s.Segment, share(128, 4<<20, segment.SizeMax))
+	s.Unsynced = cmp.Or(s.Unsynced, 128<<20)
+	s.Reserve = cmp.Or(s.Reserve, max(u.Total/50, share(16, 0, 1<<30)))
+	s.Ballast = cmp.Or(s.Ballast, s.Journal/2)
+	s.Cache, s.Cost, s.Writers = cmp.Or(s.Cache, 24<<20), cmp.Or(s.Cost, 16384), cmp.Or(s.Writers, 4)
+	if c.Clock == nil {
+		c.Clock = clock.Real
+	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	return c, err
+}
+
+func (c Config) index() index.Config {
+	return index.Config{
+		Engine: c.Engine, CacheBytes: c.Sizes.Cache / 2, Logger: c.Logger,
+		Archive: index.Place{FS: c.FS, Dir: path.Join(c.Dir, archiveName)}, ArchiveSlack: c.Sizes.Journal / 4,
+		Places: [2]index.Place{{FS: c.FS, Dir: path.Join(cmp.Or(c.IndexDir, c.Dir), "index-0")}, {FS: c.FS, Dir: path.Join(c.Dir, "index-1")}},
+	}
+}

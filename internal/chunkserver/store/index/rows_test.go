@@ -1,0 +1,47 @@
+package index
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/coding"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+)
+
+// extentRow is an extent with a fixed end.
+type extentRow struct{ extent.Extent }
+
+func (e *extentRow) append(b []byte) []byte { return e.Append(b) }
+func (e *extentRow) read(r *coding.Reader)  { e.Extent = extent.Read(r, 1<<20) }
+
+func FuzzDecodedRowsEncodeToTheSameRows(f *testing.F) {
+	v := extent.Version{Epoch: 1, Nonce: 2, Op: 3}
+	samples := []row{
+		&Root{JournalSize: 1, OpenSegments: []uint64{2}, Incomplete: "x"},
+		&Group{ID: 1, Floor: v},
+		&Layer{Record: Record{Parent: 1, Attributes: "a"}, Parts: []Part{{Serial: 1}, {Serial: 2}}, Target: 1},
+		&Counts{Extents: 1},
+		&Segment{End: 1},
+		&ranges{{Start: 0, End: 4096}},
+		&changeRow{{Chunks{1, 2, 3}, v}, {Chunks{1, 3, 4}, v}},
+		&commit{number: 1, archive: archiveState{cursor: "g"}},
+		&extentRow{extent.Extent{End: 1 << 20, Version: v, Segment: 1, Ref: extent.Ref{Blocks: 256}}},
+		&extentRow{extent.Extent{Start: 1<<20 - 4096, End: 1 << 20, Kind: extent.Cold, Stripe: "s", Sums: make([]byte, extent.SumSize)}},
+	}
+	for i, sample := range samples {
+		f.Add(uint8(i), sample.append(nil))
+	}
+	f.Fuzz(func(t *testing.T, kind uint8, value []byte) {
+		decodeSection(value)
+		empty := func() row {
+			return reflect.New(reflect.TypeOf(samples[int(kind)%len(samples)]).Elem()).Interface().(row)
+		}
+		first, second := empty(), empty()
+		if decode(nil, value, first) != nil {
+			return
+		}
+		if err := decode(nil, first.append(nil), second); err != nil || !reflect.DeepEqual(first, second) {
+			t.Fatalf("%+v became %+v: %v", first, second, err)
+		}
+	})
+}

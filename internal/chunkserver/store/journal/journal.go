@@ -1,0 +1,134 @@
+// Package journal is a ring of records in a preallocated file. The file has two copies of the ring, so
+// that a damaged record can be told from one whose write was interrupted.
+//
+// An offset counts the bytes since the journal was created, and never wraps. Each record contains its
+// offset, the hash of the previous record, and the offset up to which the journal was flushed. After a
+// flush the next record starts a new page, so a flushed page is never changed.
+//
+// A record survives the end of the process when Append returns, and a power loss when Flush returns.
+//
+// Lock order: Journal.flushMu, Journal.mu.
+package journal
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/zeebo/xxh3"
+)
+
+const (
+	// PageSize is the unit of all writes, in bytes.
+	PageSize = 4096
+	// Copies is the number of copies of each record.
+	Copies = 2
+	// RecordMax is the size of the largest payload, in bytes.
+	RecordMax = 256 << 10
+	// pendingMax is the number of bytes at which the second copy is written without a flush.
+	pendingMax = 1 << 20
+)
+
+// ErrFull says that a record would overwrite one that has not been released.
+var ErrFull = errors.New("the journal is full")
+
+// Config describes a journal. It must be the same each time that the journal is opened.
+type Config struct {
+	// Size is the size of one copy of the ring, a multiple of PageSize.
+	Size uint64
+	// Seed is a secret that seeds the hashes, so that users' data cannot pass for a record.
+	Seed uint64
+}
+
+// Journal is an open journal. Its methods may be called concurrently. After a failed write or flush,
+// all later ones fail.
+type Journal struct {
+	ring
+
+	flushMu           sync.Mutex
+	appended, flushed atomic.Uint64
+
+	mu       sync.Mutex
+	released uint64 // the records before this offset may be overwritten
+	previous uint64 // the hash of the last record
+	// pending is the end of the journal, from the page boundary pendingAt on. Only the first copy has it.
+	pending   []byte
+	pendingAt uint64
+	spare     []byte
+	err       error
+}
+
+// Append adds a record. It returns the record's offset and its end.
+func (j *Journal) Append(payload []byte) (offset, end uint64, err error) {
+	sum := xxh3.Hash(payload)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	offset = j.end()
+	end = offset + HeaderSize + uint64(len(payload))
+	switch {
+	case j.err != nil:
+		return 0, 0, j.err
+	case len(payload) > RecordMax || roundUp(end)-roundDown(j.released) > j.Size:
+		return 0, 0, ErrFull
+	}
+	h := header{offset: offset, previous: j.previous, flushed: j.flushed.Load(), size: uint32(len(payload))}
+	j.pending, j.previous = j.appendHeader(j.pending, h, sum)
+	j.pending = append(j.pending, payload...)
+	// Whole pages are written, because Linux would first read a page that is not cached.
+	pages := padded(j.pending)
+	j.pending = pages[:len(j.pending)]
+	if j.err = j.write(0, pages[roundDown(offset)-j.pendingAt:], roundDown(offset)); j.err == nil && len(j.pending) >= pendingMax {
+		whole := roundDown(uint64(len(j.pending)))
+		j.err = j.write(1, j.pending[:whole], j.pendingAt)
+		j.pending, j.pendingAt = append(j.pending[:0], j.pending[whole:]...), j.pendingAt+whole
+	}
+	j.appended.Store(end)
+	return offset, end, j.err
+}
+
+// end returns the offset of the next record. j.mu must be held.
+func (j *Journal) end() uint64 { return j.pendingAt + uint64(len(j.pending)) }
+
+// End returns the end of the last record.
+func (j *Journal) End() uint64 { return j.appended.Load() }
+
+// Flush makes both copies of all records up to an offset durable. Concurrent callers share a flush.
+func (j *Journal) Flush(end uint64) error {
+	if j.flushed.Load() >= end {
+		return nil
+	}
+	j.flushMu.Lock()
+	defer j.flushMu.Unlock()
+	if j.flushed.Load() >= end {
+		return nil
+	}
+	j.mu.Lock()
+	end, err := j.end(), j.err
+	pages, at := padded(j.pending), j.pendingAt
+	j.pending, j.pendingAt, j.spare = j.spare[:0], roundUp(end), pages
+	j.mu.Unlock()
+	if err == nil {
+		err = j.write(1, pages, at)
+	}
+	if err == nil {
+		err = j.file.Sync()
+	}
+	if err != nil {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.err = err
+		return err
+	}
+	j.flushed.Store(end)
+	return nil
+}
+
+// Release allows the records before an offset to be overwritten.
+func (j *Journal) Release(offset uint64) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.released = offset
+}
+
+// Close closes the file without a flush.
+func (j *Journal) Close() error { return j.file.Close() }

@@ -1,0 +1,168 @@
+package store_test
+
+import (
+	"errors"
+	"path"
+	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/storetest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+// crashed returns a machine that has lost power after its last transactions were synced.
+func crashed(t *testing.T, seed uint64) (*machine, *vfs.Mem) {
+	mem := vfs.NewMem()
+	m := newMachine(t, mem, engineFor(seed), seed)
+	must(t, errors.Join(m.open(storetest.Kill), m.run(200), m.Checkpoint()))
+	for range 3 {
+		must(t, errors.Join(m.groups[0].Commit(m.Store), m.groups[0].Sync(m.Store)))
+	}
+	left := mem.CrashClone(nil)
+	m.Abandon()
+	return m.on(left), left
+}
+
+func remove(t *testing.T, disk *vfs.Mem, names ...string) {
+	for _, name := range names {
+		must(t, disk.RemoveAll(path.Join(dir, name)))
+	}
+}
+
+func files(t *testing.T, disk *vfs.Mem, name string) (paths []string) {
+	names, err := disk.List(path.Join(dir, name))
+	must(t, err)
+	for _, n := range names {
+		paths = append(paths, path.Join(dir, name, n))
+	}
+	return paths
+}
+
+func TestAnyTwoOfTheIndexCopiesAndTheArchiveMayBeLostInTurn(t *testing.T) {
+	forSeeds(t, 2, func(t *testing.T, seed uint64) {
+		m, disk := crashed(t, seed)
+		for _, lost := range [][]string{{"index-0", "index-1"}, {"index-0", "archive"}, {"index-1", "archive"}, {"index-0", "index-1"}} {
+			remove(t, disk, lost...)
+			must(t, errors.Join(m.open(storetest.PowerLoss), m.check(0), m.run(30), m.Checkpoint(), m.Audit()))
+			if m.Degraded() {
+				t.Fatalf("after the loss of %v, a copy was not rebuilt", lost)
+			}
+			m.Abandon()
+		}
+	})
+}
+
+func TestAnIndexWhoseLastCopyFailsIsRestoredAtTheNextStart(t *testing.T) {
+	m, disk := crashed(t, 1)
+	must(t, errors.Join(m.open(storetest.PowerLoss), m.Close()))
+	// Opening a copy reads only its newest rows.
+	for _, name := range append(files(t, disk, "index-0"), files(t, disk, "index-1")...) {
+		if info, _ := disk.Stat(name); path.Ext(name) == ".sst" && info.Size() > 2048 {
+			must(t, disk.Overwrite(name, []byte("damage"), 300))
+		}
+	}
+	if s, err := store.Open(m.config); err == nil {
+		_ = s.VerifyIndex()
+		s.Abandon()
+	}
+	must(t, errors.Join(m.open(storetest.Kill), m.VerifyIndex(), m.check(0), m.Audit(), m.Close()))
+}
+
+// mustBeIncomplete checks that a store reports a loss across a restart, frees nothing, and works on.
+func mustBeIncomplete(t *testing.T, m *machine, disk *vfs.Mem) {
+	t.Helper()
+	segments := files(t, disk, "segments")
+	for range 2 {
+		s, err := store.Open(m.config)
+		must(t, err)
+		if s.Incomplete() == "" {
+			t.Fatal("the store does not report the loss")
+		}
+		for _, g := range s.Groups() {
+			txn := &store.Txn{Group: g}
+			txn.DeleteGroup()
+			must(t, s.Commit(txn))
+		}
+		must(t, s.Settle())
+		s.Abandon()
+	}
+	for _, name := range segments {
+		if _, err := disk.Stat(name); err != nil {
+			t.Fatalf("an incomplete store has removed a segment: %v", err)
+		}
+	}
+	s, err := store.Open(m.config)
+	must(t, err)
+	must(t, errors.Join(s.MarkComplete(), s.Settle()))
+	s.Abandon()
+	if s, err = store.Open(m.config); err != nil || s.Incomplete() != "" {
+		t.Fatalf("after MarkComplete: %v, %q", err, s.Incomplete())
+	}
+	must(t, s.Close())
+}
+
+// I-11.
+func TestALossOfDurableChangesIsReported(t *testing.T) {
+	const page = 4096
+	for name, lose := range map[string]func(*testing.T, *machine, *vfs.Mem){
+		"the journal is gone": func(t *testing.T, _ *machine, disk *vfs.Mem) { remove(t, disk, "journal") },
+		"both copies of a flushed record are damaged": func(t *testing.T, m *machine, disk *vfs.Mem) {
+			must(t, m.open(storetest.PowerLoss))
+			at := m.JournalEnd()/page*page + page
+			for range 2 {
+				must(t, errors.Join(m.groups[0].Commit(m.Store), m.groups[0].Sync(m.Store)))
+			}
+			m.Abandon()
+			for copyIndex := range uint64(2) {
+				size := m.config.Sizes.Journal
+				must(t, disk.MakeUnreadable(path.Join(dir, "journal"), int64(copyIndex*size+at%size)))
+			}
+		},
+		"the only index is out of date": func(t *testing.T, m *machine, disk *vfs.Mem) {
+			must(t, disk.Rename(dir+"/index-0", dir+"/old"))
+			must(t, errors.Join(m.open(storetest.PowerLoss), m.Checkpoint(), m.Checkpoint()))
+			m.Abandon()
+			remove(t, disk, "index-0", "index-1", "archive")
+			must(t, disk.Rename(dir+"/old", dir+"/index-0"))
+		},
+		"the indexes are gone and the archive lacks its start": func(t *testing.T, _ *machine, disk *vfs.Mem) {
+			remove(t, disk, "index-0", "index-1")
+			must(t, disk.MakeUnreadable(files(t, disk, "archive")[0], 0))
+		},
+		"the indexes are gone and the archive lacks its end": func(t *testing.T, m *machine, disk *vfs.Mem) {
+			m.config.Sizes.Journal *= 64 // the archive now keeps more commits in one file
+			must(t, errors.Join(m.open(storetest.PowerLoss), m.Checkpoint(), m.Checkpoint(), m.Checkpoint()))
+			m.Abandon()
+			remove(t, disk, "index-0", "index-1")
+			name := files(t, disk, "archive")[0]
+			info, _ := disk.Stat(name)
+			must(t, errors.Join(disk.MakeUnreadable(name, info.Size()-page), disk.MakeUnreadable(name, info.Size()-2*page)))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, disk := crashed(t, 4)
+			lose(t, m, disk)
+			mustBeIncomplete(t, m, disk)
+		})
+	}
+}
+
+func TestAClosedStoreNeedsNoJournal(t *testing.T) {
+	m, disk := crashed(t, 0)
+	must(t, errors.Join(m.open(storetest.PowerLoss), m.Close()))
+	remove(t, disk, "journal")
+	must(t, errors.Join(m.open(storetest.Kill), m.check(0), m.run(20)))
+	m.Abandon()
+	must(t, errors.Join(m.open(storetest.Kill), m.check(0), m.Close()))
+}
+
+// I-17.
+func TestAVanishedSegmentFailsOnlyTheReadsOfItsBlocks(t *testing.T) {
+	forSeeds(t, 3, func(t *testing.T, seed uint64) {
+		m, disk := crashed(t, seed)
+		segments := files(t, disk, "segments")
+		must(t, disk.Remove(segments[m.rng.IntN(len(segments))]))
+		blocks := int(m.config.Sizes.Segment / 4096)
+		must(t, errors.Join(m.open(storetest.PowerLoss), m.check(blocks), m.run(200), m.check(blocks), m.Audit(), m.Close()))
+	})
+}

@@ -1,0 +1,320 @@
+package store_test
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/sys/sorted/sortedtest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+)
+
+const (
+	block = extent.BlockSize
+	mib   = 1 << 20
+)
+
+func create(t testing.TB, c store.Config) *store.Store {
+	t.Helper()
+	if c.Dir = dir; c.Engine == nil {
+		c.Engine = sortedtest.Engine{}
+	}
+	must(t, errors.Join(vfs.MakeDir(c.FS, dir), store.Create(c)))
+	s, err := store.Open(c)
+	must(t, err)
+	t.Cleanup(s.Abandon)
+	return s
+}
+
+func disk(bytes uint64) *vfs.Mem {
+	mem := vfs.NewMem()
+	mem.SetCapacity(bytes)
+	return mem
+}
+
+// commit commits a transaction of group 1.
+func commit(s *store.Store, build func(*store.Txn)) error {
+	txn := &store.Txn{Group: 1}
+	build(txn)
+	return s.Commit(txn)
+}
+
+// stamped returns blocks that each begin with their position and an operation.
+func stamped(position uint64, size int, op uint64) []byte {
+	data := make([]byte, size)
+	for at := 0; at < size; at += block {
+		binary.LittleEndian.PutUint64(data[at:], position+uint64(at))
+		binary.LittleEndian.PutUint64(data[at+8:], op)
+	}
+	return data
+}
+
+func write(s *store.Store, layer ashlar.LayerID, position uint64, size int, op uint64) error {
+	return commit(s, func(t *store.Txn) { t.Write(layer, position, stamped(position, size, op), nil, extent.Version{Op: op}) })
+}
+
+func mustRead(t *testing.T, s *store.Store, layer ashlar.LayerID, position uint64, size int, op uint64) {
+	t.Helper()
+	got := make([]byte, size)
+	if _, err := s.Read(1, layer, position, got, nil); err != nil || !bytes.Equal(got, stamped(position, size, op)) {
+		t.Fatalf("layer %d does not have the data of operation %d at %d: %v", layer, op, position, err)
+	}
+}
+
+func wantKind(t *testing.T, err error, kind ashlar.Kind) {
+	t.Helper()
+	if ashlar.KindOf(err) != kind || err == nil {
+		t.Fatalf("got the error %v, expected %v", err, kind)
+	}
+}
+
+func TestARefusedTransactionChangesNothing(t *testing.T) {
+	s := create(t, store.Config{FS: disk(200 * mib), Manual: true})
+	must(t, errors.Join(write(s, 1, 0, block, 1), write(s, 2, 0, block, 1)))
+	var v extent.Version
+	for name, build := range map[string]func(*store.Txn){
+		"an unaligned write":        func(t *store.Txn) { t.Write(1, 1, []byte{1}, nil, v) },
+		"an empty write":            func(t *store.Txn) { t.Write(1, 0, nil, nil, v) },
+		"a long write":              func(t *store.Txn) { t.Write(1, 0, make([]byte, mib+1), nil, v) },
+		"a write across chunks":     func(t *store.Txn) { t.Write(1, extent.Position(1, 0)-block, make([]byte, 2*block), nil, v) },
+		"a write after the end":     func(t *store.Txn) { t.Write(1, extent.Endless, []byte{1}, nil, v) },
+		"a write to layer 0":        func(t *store.Txn) { t.Write(0, 0, []byte{1}, nil, v) },
+		"zeros that end in a block": func(t *store.Txn) { t.Zero(1, 0, 100, v) },
+		"a layer on itself":         func(t *store.Txn) { t.SetLayer(1, index.Record{Parent: 1}) },
+		"another family":            func(t *store.Txn) { t.SetLayer(1, index.Record{Family: 9}) },
+		"a merge of strangers":      func(t *store.Txn) { t.Merge(1, 2, 2, v) },
+		"a group's deletion":        func(t *store.Txn) { t.DeleteGroup() },
+		"a huge value":              func(t *store.Txn) { t.SetValue("v", strings.Repeat("x", mib)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			wantKind(t, commit(s, func(t *store.Txn) {
+				t.Write(1, 0, stamped(0, mib, 2), nil, v)
+				build(t)
+			}), ashlar.Invalid)
+			mustRead(t, s, 1, 0, block, 1)
+		})
+	}
+	wantKind(t, commit(s, func(t *store.Txn) { t.Merge(7, 1, 1, v) }), ashlar.NotExist)
+	must(t, s.Audit())
+}
+
+// I-15.
+func TestAReadFailsWhereAParentIsGoneOrTheLayersFormACycle(t *testing.T) {
+	s := create(t, store.Config{FS: disk(200 * mib), Manual: true})
+	must(t, errors.Join(write(s, 1, 0, 2*block, 1), commit(s, func(t *store.Txn) { t.SetLayer(2, index.Record{Parent: 1}) }), write(s, 2, 0, block, 2)))
+	for _, change := range []func(*store.Txn){
+		func(t *store.Txn) { t.DeleteLayer(1) },
+		func(t *store.Txn) { t.SetLayer(1, index.Record{Parent: 2}) },
+	} {
+		must(t, commit(s, change))
+		mustRead(t, s, 2, 0, block, 2)
+		_, err := s.Read(1, 2, block, make([]byte, block), nil)
+		wantKind(t, err, ashlar.Corrupt)
+	}
+}
+
+// fillDisk writes a layer until the disk is full, and returns its size.
+func fillDisk(t *testing.T, s *store.Store, layer ashlar.LayerID) (size uint64) {
+	for {
+		if err := write(s, layer, size, mib, 1); err != nil {
+			wantKind(t, err, ashlar.NoSpace)
+			return size
+		}
+		size += mib
+	}
+}
+
+func TestAFullDiskOverwritesAllItsDataTwiceAndDeletes(t *testing.T) {
+	s := create(t, store.Config{FS: disk(200 * mib), Engine: pebble})
+	size := fillDisk(t, s, 1)
+	if free := s.Usage().Free; size < 175*mib || free > mib {
+		t.Fatalf("the disk is full after %d MiB, with %d bytes free", size/mib, free)
+	}
+	var wg sync.WaitGroup
+	for worker := range uint64(4) {
+		wg.Go(func() {
+			for i := worker; i < 2*(size/mib/4*4); i += 4 {
+				if err := write(s, 1, i%(size/mib/4*4)*mib, mib, 2); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	for i := range uint64(3000) {
+		must(t, write(s, 1, mib+i*7%(size/block-256)*block, block, 3))
+	}
+	mustRead(t, s, 1, 0, mib, 2)
+	wantKind(t, write(s, 2, 0, mib, 4), ashlar.NoSpace)
+	must(t, commit(s, func(t *store.Txn) {
+		t.Claim = store.Repair
+		t.Write(2, 0, stamped(0, mib, 4), nil, extent.Version{})
+	}))
+	must(t, commit(s, func(t *store.Txn) { t.DeleteLayer(1) }))
+	if again := fillDisk(t, s, 3); again+4*mib < size {
+		t.Fatalf("after the deletion %d MiB fit, and before it %d MiB", again/mib, size/mib)
+	}
+	must(t, s.Audit())
+}
+
+func TestADiskThatAnotherProgramHasFilledStillDeletesAndRestarts(t *testing.T) {
+	c := store.Config{FS: disk(200 * mib), Dir: dir, Engine: pebble, Manual: true}
+	s := create(t, c)
+	for i := range uint64(20) {
+		must(t, errors.Join(write(s, 1, i*mib, mib, 1), write(s, 2, i*mib, block, 1)))
+	}
+	other, err := c.FS.Create("/other")
+	for at := int64(0); err == nil; at += mib {
+		_, err = other.WriteAt(make([]byte, mib), at)
+	}
+	s.Abandon()
+	s, err = store.Open(c)
+	must(t, err)
+	defer s.Abandon()
+	wantKind(t, write(s, 3, 0, mib, 2), ashlar.NoSpace)
+	must(t, errors.Join(commit(s, func(t *store.Txn) { t.DeleteLayer(1) }), write(s, 3, 0, mib, 2), s.Audit()))
+	mustRead(t, s, 2, 19*mib, block, 1)
+}
+
+func TestWritesFailWhileTheFileSystemHasNoRoomForACheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := disk(200 * mib)
+		s := create(t, store.Config{FS: mem, Manual: true})
+		must(t, write(s, 1, 0, block, 1))
+		mem.SetCapacity(1)
+		if free := s.Usage().Free; free != 0 {
+			t.Fatalf("%d bytes are free", free)
+		}
+		wantKind(t, write(s, 1, block, block, 2), ashlar.NoSpace)
+		mustRead(t, s, 1, 0, block, 1)
+		mem.SetCapacity(200 * mib)
+		<-time.After(2 * time.Second)
+		must(t, errors.Join(write(s, 1, block, block, 2), s.Audit()))
+	})
+}
+
+// I-8.
+func TestAFailedSyncStopsTheStore(t *testing.T) {
+	for _, size := range []int{block, mib} {
+		var failing atomic.Bool
+		s := create(t, store.Config{Manual: true, FS: errfs.Wrap(disk(200*mib), func(op errfs.Op) error {
+			if op.Kind == errfs.Sync && failing.Swap(false) {
+				return syscall.ENOSPC
+			}
+			return nil
+		})})
+		must(t, write(s, 1, 0, size, 1))
+		failing.Store(true)
+		_, readErr := s.Read(1, 1, 0, make([]byte, block), nil)
+		must(t, readErr)
+		wantKind(t, s.Sync(1), ashlar.IO)
+		_, readErr = s.Read(1, 1, 0, make([]byte, block), nil)
+		for _, err := range []error{s.Sync(1), write(s, 1, 0, size, 2), readErr, s.Checkpoint()} {
+			wantKind(t, err, ashlar.IO)
+		}
+	}
+}
+
+func TestAStartReadsOnlyTheJournalAndTheUnsyncedFrames(t *testing.T) {
+	var read atomic.Int64
+	c := store.Config{Dir: dir, Engine: pebble, Manual: true, Sizes: store.Sizes{Unsynced: 4 * mib}}
+	c.FS = errfs.Wrap(disk(200*mib), func(op errfs.Op) error {
+		if op.Kind == errfs.Read && strings.Contains(op.Path, "segments") {
+			read.Add(int64(op.Len))
+		}
+		return nil
+	})
+	s := create(t, c)
+	for i := range uint64(63) {
+		must(t, write(s, 1, i*mib, mib, 1))
+	}
+	s.Abandon()
+	s, err := store.Open(c)
+	must(t, err)
+	defer s.Abandon()
+	if n := read.Load(); n == 0 || n > 4*mib {
+		t.Fatalf("the start has read %d bytes of segments", n)
+	}
+}
+
+func TestTheChangeListSaysHowFarBackItReaches(t *testing.T) {
+	s := create(t, store.Config{FS: disk(200 * mib), Manual: true})
+	mark := func(op uint64) extent.Version { return extent.Version{Epoch: 1, Op: op} }
+	for op := uint64(1); op <= 6; op++ {
+		must(t, commit(s, func(t *store.Txn) {
+			t.Mark = mark(op)
+			t.Write(1, extent.Position(uint32(op), 0), []byte{1}, nil, t.Mark)
+			if op == 6 {
+				t.ForgetChanges(mark(3))
+			}
+		}))
+		if op%2 == 0 && op < 6 {
+			must(t, s.Checkpoint())
+		}
+	}
+	for range 2 {
+		changes, complete, err := s.Changes(1, mark(3))
+		if err != nil || !complete || len(changes) != 3 || changes[0] != (index.Change{Chunks: index.Chunks{Layer: 1, First: 4, End: 5}, Mark: mark(4)}) {
+			t.Fatalf("after mark 3: %+v, complete %v, %v", changes, complete, err)
+		}
+		if _, complete, _ := s.Changes(1, mark(2)); complete {
+			t.Fatal("the list claims to have the changes that it has forgotten")
+		}
+		must(t, s.Checkpoint())
+	}
+}
+
+// Readers of other goroutines race with checkpoints, overwrites in place, merges, folds and sweeps. I-15.
+func TestConcurrentReadsNeverSeeAnOlderBlockThanWasCommitted(t *testing.T) {
+	const blocks, top = 200, 1
+	s := create(t, store.Config{FS: disk(200 * mib), Sizes: store.Sizes{Cost: 32, Journal: 512 << 10, Inline: 8 << 10, Segment: mib, Pieces: 2}})
+	var committed [blocks]atomic.Uint64
+	var done atomic.Bool
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer done.Store(true)
+	wg.Go(func() {
+		got := make([]byte, block)
+		for i := uint64(0); !done.Load(); i = (i + 37) % blocks {
+			least := committed[i].Load()
+			_, err := s.Read(1, top, i*block, got, nil)
+			if op := binary.LittleEndian.Uint64(got[8:]); err != nil || op < least || op > 0 && !bytes.Equal(got, stamped(i*block, block, op)) {
+				t.Errorf("block %d has operation %d, expected at least %d: %v", i, op, least, err)
+				return
+			}
+		}
+	})
+	for op := uint64(1); op < 4000 && !t.Failed(); op++ {
+		i, n := op*op*31%(blocks-4), 1+op%4
+		must(t, write(s, top, i*block, int(n)*block, op))
+		for j := range n {
+			committed[i+j].Store(op)
+		}
+		// The top layer's extents pass to layer 2, and return in a merge after a few or many writes.
+		var v extent.Version
+		switch op % 100 {
+		case 1, 11:
+			must(t, commit(s, func(t *store.Txn) {
+				t.SetLayer(2, index.Record{Parent: top})
+				t.Merge(top, 2, 2, v)
+				t.SetLayer(top, index.Record{Parent: 2})
+			}))
+		case 10, 99:
+			must(t, errors.Join(commit(s, func(t *store.Txn) { t.Merge(2, top, top, v) }), s.StartSweep()))
+		}
+	}
+	must(t, s.Audit())
+}

@@ -1,0 +1,205 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/coding"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+)
+
+// Txn is changes of one group that take effect together, in order. It can be committed once. The data
+// passed to it must not change until Commit returns.
+//
+// Changing the contents of a layer that does not exist creates it as a bottom layer.
+type Txn struct {
+	Group ashlar.PGID
+	// Mark is the group's version, for the change list.
+	Mark extent.Version
+	// Claim says how much of the disk's reserve the transaction may use.
+	Claim Claim
+	// Time is the time of the new extents in seconds since 1970, or 0 for now.
+	Time uint32
+
+	ops []op
+	err error
+}
+
+// opKind is the kind of a change. The values are stored.
+type opKind uint8
+
+const (
+	opExtent opKind = iota
+	opSetLayer
+	opDeleteLayer
+	opMerge
+	opSetValue
+	opForgetChanges
+	opDeleteGroup
+)
+
+// op is one change. Each kind uses some of the fields.
+type op struct {
+	kind  opKind
+	layer ashlar.LayerID
+
+	extent extent.Extent
+	blocks []byte // of the extent, until they are written
+
+	record          index.Record // for opMerge and opForgetChanges, only its Version
+	lower, survivor ashlar.LayerID
+	name, value     string
+}
+
+// Write stores data at a block boundary, within one chunk. Zeros complete its last block. crcs has the
+// verified CRC-32C of each whole block, or is nil.
+func (t *Txn) Write(layer ashlar.LayerID, position uint64, data []byte, crcs []uint32, v extent.Version) {
+	t.addBlocks(layer, extent.Extent{Start: position, Version: v}, data, crcs)
+}
+
+// WriteMissing records that this disk lacks the bytes of a version. It keeps data for a salvage instead.
+func (t *Txn) WriteMissing(layer ashlar.LayerID, position uint64, data []byte, v extent.Version) {
+	t.addBlocks(layer, extent.Extent{Start: position, Version: v, Kind: extent.Missing}, data, nil)
+}
+
+func (t *Txn) addBlocks(layer ashlar.LayerID, e extent.Extent, data []byte, crcs []uint32) {
+	size := uint64(len(data))
+	e.End = e.Start + extent.RoundUp(size)
+	if size == 0 || size > extent.DataMax || !withinChunk(e.Start, e.End) {
+		t.fail(fmt.Errorf("cannot write %d bytes at position %d: data must start at a block boundary, stay in one chunk, and have 1 to %d bytes", size, e.Start, extent.DataMax))
+		return
+	}
+	if e.Pad = uint16(e.Size() - size); e.Pad > 0 {
+		data = append(data[:size:size], make([]byte, e.Pad)...)
+	}
+	e.Sums = extent.Sum(data, crcs[:min(len(crcs), int(size/extent.BlockSize))])
+	t.ops = append(t.ops, op{layer: layer, extent: e, blocks: data})
+}
+
+func (t *Txn) fail(err error) { t.err = errors.Join(t.err, err) }
+
+// withinChunk reports whether [start, end) is whole blocks of one chunk.
+func withinChunk(start, end uint64) bool {
+	return start < end && end <= extent.Endless && (start|end)%extent.BlockSize == 0 && extent.Chunk(start) == extent.Chunk(end-1)
+}
+
+// Zero makes a range read as zeros. It can start at any byte, and must end at a block boundary. A
+// truncation ends at extent.Endless.
+func (t *Txn) Zero(layer ashlar.LayerID, start, end uint64, v extent.Version) {
+	if start >= end || end > extent.Endless || end%extent.BlockSize != 0 {
+		t.fail(fmt.Errorf("cannot zero [%d, %d): the range must end at a block boundary", start, end))
+		return
+	}
+	t.ops = append(t.ops, op{layer: layer, extent: extent.Extent{Start: start, End: end, Version: v, Kind: extent.Zero}})
+}
+
+// MarkMissing records that this disk lacks the bytes of a version, for whole blocks of one chunk.
+func (t *Txn) MarkMissing(layer ashlar.LayerID, start, end uint64, v extent.Version) {
+	t.addRange(layer, extent.Extent{Start: start, End: end, Version: v, Kind: extent.Missing})
+}
+
+// Erase removes the extents in whole blocks of one chunk, so that the layer's parent shows there.
+func (t *Txn) Erase(layer ashlar.LayerID, start, end uint64) {
+	t.addRange(layer, extent.Extent{Start: start, End: end, Kind: extent.Erased})
+}
+
+func (t *Txn) addRange(layer ashlar.LayerID, e extent.Extent) {
+	if !withinChunk(e.Start, e.End) {
+		t.fail(fmt.Errorf("the range [%d, %d) is not whole blocks of one chunk", e.Start, e.End))
+		return
+	}
+	t.ops = append(t.ops, op{layer: layer, extent: e})
+}
+
+// SetLayer creates a layer, or changes its record. If the record has no family, the layer keeps its own,
+// takes its parent's, or starts a new one. To freeze a layer, create its children.
+func (t *Txn) SetLayer(layer ashlar.LayerID, r index.Record) {
+	t.ops = append(t.ops, op{kind: opSetLayer, layer: layer, record: r})
+}
+
+// DeleteLayer deletes a layer, if it exists. Its children then fail to read what they have inherited.
+func (t *Txn) DeleteLayer(layer ashlar.LayerID) {
+	t.ops = append(t.ops, op{kind: opDeleteLayer, layer: layer})
+}
+
+// Merge joins a layer and its parent. The survivor is one of the two. It keeps its attributes, reads what
+// upper has read, and lies on the parent of lower. The other layer is deleted.
+func (t *Txn) Merge(lower, upper, survivor ashlar.LayerID, v extent.Version) {
+	t.ops = append(t.ops, op{kind: opMerge, layer: upper, lower: lower, survivor: survivor, record: index.Record{Version: v}})
+}
+
+// SetValue stores a value of the group, such as its configuration or the result of a write. An empty value deletes it.
+func (t *Txn) SetValue(name, value string) {
+	t.ops = append(t.ops, op{kind: opSetValue, name: name, value: value})
+}
+
+// ForgetChanges lets the group's change list drop the changes up to a mark.
+func (t *Txn) ForgetChanges(upTo extent.Version) {
+	t.ops = append(t.ops, op{kind: opForgetChanges, record: index.Record{Version: upTo}})
+}
+
+// DeleteGroup deletes the group with everything in it. It must be the transaction's only change.
+func (t *Txn) DeleteGroup() { t.ops = append(t.ops, op{kind: opDeleteGroup}) }
+
+// append appends the transaction's record. It sets the offsets of the blocks that the record contains,
+// counted from the start of b.
+func (t *Txn) append(b []byte) []byte {
+	b = t.Mark.Append(coding.AppendUints(b, recordTxn, uint64(t.Group)))
+	for i := range t.ops {
+		o := &t.ops[i]
+		switch b = coding.AppendUints(b, uint64(o.kind), uint64(o.layer)); o.kind {
+		case opExtent:
+			if b = o.extent.Append(coding.AppendUints(b, o.extent.End)); o.extent.InJournal() {
+				o.extent.Offset = uint64(len(b))
+				b = append(b, o.blocks...)
+			}
+		case opSetLayer:
+			b = o.record.Append(b)
+		case opMerge:
+			b = o.record.Version.Append(coding.AppendUints(b, uint64(o.lower), uint64(o.survivor)))
+		case opSetValue:
+			b = coding.AppendBytes(coding.AppendBytes(b, o.name), o.value)
+		case opForgetChanges:
+			b = o.record.Version.Append(b)
+		}
+	}
+	return b
+}
+
+// readTxn decodes the rest of a record that has the given size.
+func readTxn(r *coding.Reader, size int) *Txn {
+	t := &Txn{Group: ashlar.PGID(r.UintUpTo(math.MaxUint32)), Mark: extent.ReadVersion(r)}
+	for r.Len() > 0 {
+		o := op{kind: opKind(r.UintUpTo(uint64(opDeleteGroup))), layer: ashlar.LayerID(r.Uint())}
+		switch o.kind {
+		case opExtent:
+			o.extent = extent.Read(r, r.Uint())
+			if r.Require(o.extent.Ref.Blocks == 0 && o.extent.Kind != extent.Cold); o.extent.InJournal() {
+				o.extent.Offset = uint64(size - r.Len())
+				r.Take(int(o.extent.Size()))
+			}
+		case opSetLayer:
+			o.record = index.ReadRecord(r)
+		case opMerge:
+			o.lower, o.survivor, o.record.Version = ashlar.LayerID(r.Uint()), ashlar.LayerID(r.Uint()), extent.ReadVersion(r)
+		case opSetValue:
+			o.name, o.value = string(r.Bytes()), string(r.Bytes())
+		case opForgetChanges:
+			o.record.Version = extent.ReadVersion(r)
+		}
+		t.ops = append(t.ops, o)
+	}
+	return t
+}
+
+// frames calls f for each extent whose blocks were appended to a segment.
+func (t *Txn) frames(f func(*extent.Extent)) {
+	for i := range t.ops {
+		if e := &t.ops[i].extent; e.Segment != 0 {
+			f(e)
+		}
+	}
+}
