@@ -249,6 +249,10 @@ var longStages = []stage{
 		flags:    "-run=NeverBegunTwice|OldOrNew|Power|Torn", env: "ASHLAR_CRASH_SEEDS=5", longEnv: "ASHLAR_CRASH_SEEDS=50", noRepeat: true,
 	},
 	{
+		name: "store-crash", subject: "the versioned store against its model, with crashes, damage and real power losses", budget: 10 * time.Minute,
+		packages: "./internal/chunkserver/store", env: "ASHLAR_CRASH_SEEDS=4", longEnv: "ASHLAR_CRASH_SEEDS=40", setup: systemPackages, noRepeat: true,
+	},
+	{
 		name: "backup-peers", subject: "backups to Ashlar's S3, to SeaweedFS, and from the console to MinIO with a private CA", budget: 3 * time.Minute,
 		packages: "./test/integration/s3 ./test/integration/console", flags: integration + " -run=TestBackupsIn -peers", setup: s3Peers,
 	},
@@ -326,6 +330,10 @@ var benchmarkStages = []stage{
 		name: "bench", subject: "a mount, compared with MooseFS, GlusterFS and the previous commit", budget: 5 * time.Minute,
 		program: "go run ./test/bench/files -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
 		short: "-before=none -reps=1 -size=33554432 -files=200 -small=200 -tree=50 -time=200ms",
+	},
+	{
+		name: "bench-store", subject: "the versioned store, compared with chunkstore", budget: 5 * time.Minute,
+		program: "go run ./test/bench/store", setup: systemPackages, exclusive: true, short: "-reps=1 -mib=128 -time=200ms",
 	},
 	{
 		// The setup leaves Ceph out, so that no workflow depends on it. `scripts/deps.sh ceph` installs it.

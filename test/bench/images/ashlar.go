@@ -45,7 +45,7 @@ func (s *session) startAshlar(ctx context.Context, column string, sizes map[stri
 		a.Binary = s.before
 	}
 	for _, d := range s.disks {
-		dir := filepath.Join(d.dir, column)
+		dir := filepath.Join(d.Dir, column)
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return nil, err
 		}

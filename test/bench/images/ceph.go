@@ -129,7 +129,7 @@ func (c *cephCluster) startMonitors(ctx context.Context) error {
 
 func (c *cephCluster) startOSDs(ctx context.Context) error {
 	for i, h := range c.lan.Servers {
-		if err := errors.Join(os.Mkdir(h.File("osd"), 0o755), os.Symlink(c.devices[i].path, h.File("osd/block"))); err != nil {
+		if err := errors.Join(os.Mkdir(h.File("osd"), 0o755), os.Symlink(c.devices[i].Path, h.File("osd/block"))); err != nil {
 			return err
 		}
 		if err := c.exec(ctx, fmt.Sprintf("ceph osd new %s %d", cephUUID(i+1), i+1)); err != nil {

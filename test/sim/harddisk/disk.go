@@ -4,7 +4,7 @@
 // The disk serves one request at a time, in the order of arrival. A request costs a seek unless it
 // continues the previous one. Each cache flush costs a seek too. These calls reach the disk:
 //
-//   - A read of pages that are neither cached nor holes. There is no readahead.
+//   - A read of pages that are neither cached nor holes. There is no readahead by default.
 //   - A sync, or another write-back, of dirty pages. A write waits only if too many pages are dirty,
 //     or if it changes a part of a page that is not cached.
 //   - The lookup of a name whose directory block or inode block is not cached.
@@ -37,6 +37,8 @@ type Config struct {
 	Seek      time.Duration // 0 for 8 ms
 	Bandwidth int64         // in bytes per second; 0 for 200 MB/s
 	Cache     int64         // bytes of data and metadata in the kernel's caches; 0 for 64 MiB
+	// Readahead is the number of bytes to which a read grows if it continues the file's previous one.
+	Readahead int64
 	// Weight returns how many bytes each byte at an offset of a file stands for. It lets a small
 	// amount of data take the time of a large one. If it is nil, each byte stands for itself.
 	Weight func(name string, off int64) int64

@@ -93,18 +93,24 @@ func (d *Disk) discard(n *inode) {
 // stored returns a function that reports whether a page is not a hole. It must be asked in
 // ascending order.
 func (f *timedFile) stored() func(index int64) bool {
-	var dataEnd int64
+	size, _ := f.File.Size() // the call that is timed reports the errors
+	var holeEnd int64
 	return func(index int64) bool {
-		if index*pageSize >= dataEnd {
-			dataEnd, _ = f.File.DataEnd(index * pageSize) // the call that is timed reports the error
+		off := index * pageSize
+		if off >= holeEnd && off < size {
+			holeEnd, _ = f.File.HoleEnd(off)
 		}
-		return index*pageSize < dataEnd
+		return off >= holeEnd && off < size
 	}
 }
 
 func (f *timedFile) ReadAt(p []byte, off int64) (int, error) {
 	first, end := pagesOf(off, int64(len(p)))
 	f.d.mu.Lock()
+	if f.d.conf.Readahead > 0 && off == f.n.readEnd && !f.d.inMemory(f.n, end-1) {
+		end = max(end, first+f.d.conf.Readahead/pageSize)
+	}
+	f.n.readEnd = off + int64(len(p))
 	f.d.read(f.n, first, end, f.stored())
 	f.d.mu.Unlock()
 	return f.File.ReadAt(p, off)

@@ -23,6 +23,7 @@ type inode struct {
 	grown  bool               // its allocation has changed since the last sync
 	// preallocated is the number of pages at its start that have their blocks already.
 	preallocated int64
+	readEnd      int64 // the offset after the last read
 }
 
 // Wrap returns a view of a file system that takes the disk's time.
