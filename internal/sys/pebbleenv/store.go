@@ -244,7 +244,18 @@ func (s *store) Scan(lo, hi []byte, f func(key, value []byte) bool) error {
 	})
 }
 
+// errReopened says that a reader has reopened the database read-only, before a write.
+var errReopened = errors.New("the store was reopened for reading")
+
 func (s *store) Apply(ops []sorted.Op) error {
+	for {
+		if err := s.apply(ops); !errors.Is(err, errReopened) {
+			return err
+		}
+	}
+}
+
+func (s *store) apply(ops []sorted.Op) error {
 	db, err := s.use(func(*database) error { return nil })
 	if errors.Is(err, sorted.ErrWrite) || err == nil && db.readOnly {
 		err = s.reopen(db, false)
@@ -253,8 +264,8 @@ func (s *store) Apply(ops []sorted.Op) error {
 		return err
 	}
 	_, err = s.use(func(db *database) error {
-		if db.readOnly { // a reader has just reopened it
-			return sorted.ErrWrite
+		if db.readOnly {
+			return errReopened
 		}
 		return db.apply(ops)
 	})
