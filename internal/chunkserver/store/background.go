@@ -11,6 +11,8 @@ import (
 const (
 	// checkpointInterval is the longest time that a transaction waits for a checkpoint.
 	checkpointInterval = 30 * time.Second
+	// deadBytesMax is the dead space that is freed without waiting for that interval.
+	deadBytesMax = 64 << 20
 	// idleInterval is how often an idle store looks for work.
 	idleInterval = time.Second
 	// surveyInterval is the shortest time between two sweeps.
@@ -60,20 +62,19 @@ func (s *Store) Step() (worked bool, err error) {
 
 func (s *Store) step() (worked bool, err error) {
 	old := s.clock.Now().Sub(s.work.checkpointed) >= checkpointInterval
-	if s.pace.due() || s.hasDead() || old && s.hasChanges() {
+	muchDead := s.index.Root().DeadBytes > min(s.space.reserve/8, deadBytesMax)
+	if s.pace.due() || old && s.hasChanges() || (old || muchDead) && s.hasDead() {
 		if worked, err = true, s.checkpoint(nil); err != nil {
 			return true, err
 		}
 	}
+	worked = s.rebuildIndex() || worked
 	tidied, err := s.cleaner.Tidy()
-	if err != nil || tidied {
+	if err != nil || s.pace.due() {
 		return true, err
 	}
-	if s.rebuildIndex() {
-		return true, nil
-	}
 	swept, err := s.sweep()
-	return worked || swept, err
+	return worked || tidied || swept, err
 }
 
 // hasChanges reports whether a checkpoint would store something.

@@ -43,7 +43,7 @@ func (s *Store) checkpoint(change func(*index.Root)) error {
 	}
 	s.frames.forget(s.allGroups(), b.Root.JournalStart)
 	if b.Root.Incomplete == "" {
-		b.Check(s.cleaner.Free(b.Edit))
+		b.Check(s.cleaner.Free(b.Edit, s.space.scarce()))
 	}
 	(&checkpoint{Batch: b, s: s, m: s.frozen, overwritten: map[uint64]bool{}}).run()
 	for _, span := range slices.Concat(spans, s.leftovers) {

@@ -74,9 +74,14 @@ func coldParts(old, released extent.List, stripe string) (cold extent.List) {
 
 // Stripes returns the bytes that a group references in each stripe. No crash brings back a stripe that it omits.
 func (s *Store) Stripes(id ashlar.PGID) (map[string]uint64, error) {
+	// The sync follows, because the group may have just been deleted.
+	serial := s.group(id).serial.Load()
+	if err := s.Sync(id); err != nil {
+		return nil, err
+	}
 	var stripes map[string]uint64
 	err := s.exclusive(func() (err error) {
-		stripes, err = s.index.Stripes(s.group(id).serial.Load())
+		stripes, err = s.index.Stripes(serial)
 		return err
 	})
 	return stripes, err

@@ -84,6 +84,6 @@ func (c Config) index() index.Config {
 	return index.Config{
 		Engine: c.Engine, CacheBytes: c.Sizes.Cache / 2, Logger: c.Logger,
 		Archive: index.Place{FS: c.FS, Dir: path.Join(c.Dir, archiveName)}, ArchiveSlack: c.Sizes.Journal / 4,
-		Places: [2]index.Place{{FS: c.FS, Dir: path.Join(cmp.Or(c.IndexDir, c.Dir), "index-0")}, {FS: c.FS, Dir: path.Join(c.Dir, "index-1")}},
+		Places: [2]index.Place{{FS: c.FS, Dir: path.Join(cmp.Or(c.IndexDir, c.Dir), "index-0"), Separate: c.IndexDir != ""}, {FS: c.FS, Dir: path.Join(c.Dir, "index-1")}},
 	}
 }

@@ -3,6 +3,7 @@ package store_test
 import (
 	"errors"
 	"path"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
@@ -165,4 +166,30 @@ func TestAVanishedSegmentFailsOnlyTheReadsOfItsBlocks(t *testing.T) {
 		blocks := int(m.config.Sizes.Segment / 4096)
 		must(t, errors.Join(m.open(storetest.PowerLoss), m.check(blocks), m.run(200), m.check(blocks), m.Audit(), m.Close()))
 	})
+}
+
+func TestAStoreRefusesTheIndexOfAnotherStore(t *testing.T) {
+	m, disk := crashed(t, 0)
+	other := m.config
+	other.Dir = "/other"
+	must(t, errors.Join(vfs.MakeDir(disk, other.Dir), store.Create(other)))
+	swapped := m.config
+	swapped.IndexDir = other.Dir
+	for range 2 { // the second time, only the archive tells
+		if _, err := store.Open(swapped); err == nil || !strings.Contains(err.Error(), "different stores") {
+			t.Fatalf("Open returned %v", err)
+		}
+		remove(t, disk, "index-1")
+	}
+	must(t, errors.Join(m.open(storetest.PowerLoss), m.check(0), m.Close()))
+}
+
+func TestTheArchiveIsPreferredToAnOutdatedCopy(t *testing.T) {
+	m, disk := crashed(t, 0)
+	must(t, disk.Rename(dir+"/index-0", dir+"/old"))
+	must(t, errors.Join(m.open(storetest.PowerLoss), m.run(100), m.Audit()))
+	m.Abandon()
+	remove(t, disk, "index-0", "index-1")
+	must(t, disk.Rename(dir+"/old", dir+"/index-0"))
+	must(t, errors.Join(m.open(storetest.Kill), m.check(0), m.Audit(), m.Close()))
 }

@@ -181,6 +181,7 @@ func (p *plan) addExtent(id ashlar.LayerID, e *extent.Extent) error {
 			return err
 		}
 	}
+	p.cost += len(parts) - 1
 	for i, part := range parts {
 		p.puts = append(p.puts, put{part, e, i < len(parts)-1})
 	}
@@ -220,6 +221,7 @@ func (p *plan) apply(g *group, payload uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.active
+	g.commits.Add(1)
 	changes := m.group(p.serial, t.Group)
 	if g.serial.Swap(p.serial) == 0 {
 		changes.created = true

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,8 +13,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 )
 
-// depthMax ends a read in a stack whose parents form a cycle. The masters allow far fewer layers.
-const depthMax = 1 << 16
+const (
+	// depthMax ends a read in a stack whose parents form a cycle. The masters allow far fewer layers.
+	depthMax = 1 << 16
+	// unlockedAttempts is the number of lookups after which a read makes its group's transactions wait.
+	unlockedAttempts = 2
+)
 
 // Damage is the cause of a read's Corrupt error.
 type Damage struct {
@@ -69,16 +74,32 @@ func (s *Store) partExtents(p index.Part, lo, hi uint64) (extent.List, error) {
 	return recent.WithoutErased(), nil
 }
 
-// resolve appends the extents that show in a range, from a number of layers. It takes no lock across its
-// lookups, and repeats them if extents have moved to another layer or part meanwhile.
+// resolve appends the extents that show in a range, from a number of layers.
+//
+// It first takes no lock across its lookups. It repeats them if extents have moved to another layer or part
+// meanwhile, or if a block consists of several extents, which a concurrent write could have mixed.
 func (s *Store) resolve(out extent.List, g *group, id ashlar.LayerID, lo, hi uint64, layers int) (extent.List, error) {
-	for {
-		restructured, moves := g.restructured.Load(), s.index.Moves()
+	for attempt := 0; ; attempt++ {
+		if attempt == unlockedAttempts {
+			g.commitMu.Lock()
+			defer g.commitMu.Unlock()
+		}
+		commits, restructured, moves := g.commits.Load(), g.restructured.Load(), s.index.Moves()
 		list, err := s.resolveOnce(index.LayerKey{Group: g.serial.Load(), ID: id}, lo, hi, layers)
-		if g.restructured.Load() == restructured && s.index.Moves() == moves {
-			return out.AppendClipped(list, lo, hi), err
+		list = out.AppendClipped(list, lo, hi)
+		if g.restructured.Load() == restructured && s.index.Moves() == moves && (g.commits.Load() == commits || !splitsBlock(list)) {
+			return list, err
 		}
 	}
+}
+
+func splitsBlock(list extent.List) bool {
+	for i := range list {
+		if (list[i].Start|list[i].End)%extent.BlockSize != 0 {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *Store) resolveOnce(key index.LayerKey, lo, hi uint64, layers int) (list extent.List, err error) {
@@ -152,7 +173,7 @@ func (s *Store) Read(id ashlar.PGID, layer ashlar.LayerID, position uint64, dst 
 			return nil, err
 		}
 		if failure != nil && slices.EqualFunc(list, failed, sameBlocks) {
-			return crcs, failure
+			return crcs, cmp.Or(s.Failed(), failure) // closed files are no damage
 		}
 		if failure = s.readExtents(list, position, dst, crcs[first:]); failure == nil {
 			return crcs, nil

@@ -18,6 +18,8 @@ import (
 const (
 	// measureInterval is the age at which the free space is measured again. Other programs can use it up.
 	measureInterval = 200 * time.Millisecond
+	// freeWaitMax is how long a transaction waits for freed space. Other transactions can cause endless work.
+	freeWaitMax = 10 * time.Second
 	// fullPause is the time between two attempts to write to a full file system.
 	fullPause = time.Second
 )
@@ -95,6 +97,12 @@ func (p *space) available() uint64 {
 	return p.free - min(p.free, p.reserved)
 }
 
+// scarce reports whether the file system is so full that a checkpoint could fail.
+func (p *space) scarce() bool {
+	p.measure()
+	return p.available() < p.reserve/8
+}
+
 // spare returns how much the cleaner may write before it frees the old blocks.
 func (p *space) spare() uint64 {
 	available := p.available()
@@ -102,7 +110,7 @@ func (p *space) spare() uint64 {
 }
 
 // reserveSpace reserves the space for a transaction's blocks, and returns its size. If the disk is too
-// full, it first waits until all dead blocks are freed.
+// full, it first waits until dead blocks are freed.
 func (s *Store) reserveSpace(t *Txn) (bytes uint64, err error) {
 	for i := range t.ops {
 		bytes += uint64(len(t.ops[i].blocks))
@@ -116,10 +124,14 @@ func (s *Store) reserveSpace(t *Txn) (bytes uint64, err error) {
 	} else if overwrites {
 		floor = s.space.reserve >> Ordered
 	}
+	if s.space.take(bytes, floor) {
+		return bytes, nil
+	}
+	start := s.clock.Now()
 	s.space.queue.Lock()
 	defer s.space.queue.Unlock()
 	for worked := true; !s.space.take(bytes, floor); {
-		if !worked {
+		if !worked || s.clock.Now().Sub(start) > freeWaitMax {
 			return 0, ashlar.E("commit", ashlar.NoSpace, s.dir, nil)
 		}
 		if worked, err = s.cleanUnlessStalled(); err != nil {

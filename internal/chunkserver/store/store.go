@@ -107,9 +107,9 @@ type Store struct {
 // group is the state of a placement group in memory. It remains after the group is deleted.
 type group struct {
 	serial atomic.Uint64 // 0 if the group does not exist
-	// restructured counts the merges and deletions.
-	restructured atomic.Uint64
-	commitMu     sync.Mutex
+	// commits counts the transactions, and restructured the merges and deletions.
+	commits, restructured atomic.Uint64
+	commitMu              sync.Mutex
 
 	end    uint64 // of the last record
 	frames []pendingSync
@@ -121,9 +121,15 @@ func Create(c Config) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range []string{journalName, segmentsName} {
-		if _, err := c.FS.Stat(path.Join(c.Dir, name)); !errors.Is(err, fs.ErrNotExist) {
-			return cmp.Or(err, error(ashlar.E("create a store in", ashlar.Exist, c.Dir, nil)))
+	// Before its first start a store has no data, so an interrupted Create can be repeated. An index on
+	// another disk could be another store's.
+	names := []string{path.Join(c.Dir, journalName), path.Join(c.Dir, segmentsName)}
+	if first := c.index().Places[0]; first.Separate {
+		names = append(names, first.Dir)
+	}
+	for _, name := range names {
+		if _, err := c.FS.Stat(name); !errors.Is(err, fs.ErrNotExist) {
+			return cmp.Or(err, error(ashlar.E("create", ashlar.Exist, name, nil)))
 		}
 	}
 	x, err := index.Create(c.index())

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/sys/sorted"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted/sortedtest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
@@ -317,4 +318,62 @@ func TestConcurrentReadsNeverSeeAnOlderBlockThanWasCommitted(t *testing.T) {
 		}
 	}
 	must(t, s.Audit())
+}
+
+// I-15.
+func TestAWriteDuringTheLookupsOfAReadDoesNotTearABlock(t *testing.T) {
+	engine := &hookedEngine{}
+	s := create(t, store.Config{FS: disk(200 * mib), Engine: engine, Manual: true})
+	var v extent.Version
+	must(t, errors.Join(write(s, 1, 0, block, 1), write(s, 1, mib, block, 1), commit(s, func(t *store.Txn) {
+		t.SetLayer(2, index.Record{Parent: 1})
+		t.Zero(2, 8, block, v)
+	}), s.Checkpoint(), commit(s, func(t *store.Txn) { t.Merge(1, 2, 2, v) })))
+	// The read finds the zeros in the upper part. The write then replaces the block in the lower one.
+	engine.afterScan = func() { must(t, write(s, 2, 0, block, 2)) }
+	mustRead(t, s, 2, 0, block, 2)
+}
+
+// hookedEngine calls a function once, after the next scan.
+type hookedEngine struct {
+	sortedtest.Engine
+	afterScan func()
+}
+
+type hookedStore struct {
+	sorted.Store
+	engine *hookedEngine
+}
+
+func (e *hookedEngine) Open(fsys vfs.FS, dir string) (sorted.Store, error) {
+	s, err := e.Engine.Open(fsys, dir)
+	return hookedStore{s, e}, err
+}
+
+func (s hookedStore) Scan(lo, hi []byte, f func(key, value []byte) bool) error {
+	if hook := s.engine.afterScan; hook != nil {
+		s.engine.afterScan = nil
+		defer hook()
+	}
+	return s.Store.Scan(lo, hi, f)
+}
+
+// I-18.
+func TestAStripeThatIsReportedAsUnusedStaysUnusedAfterAPowerLoss(t *testing.T) {
+	mem := disk(200 * mib)
+	s := create(t, store.Config{FS: mem, Manual: true})
+	release := store.Release{Layer: 1, Stripe: "s", Extents: extent.List{{End: mib, Version: extent.Version{Op: 1}}}}
+	must(t, errors.Join(write(s, 1, 0, mib, 1), s.Release(1, []store.Release{release})))
+	if stripes, err := s.Stripes(1); err != nil || stripes["s"] != mib {
+		t.Fatalf("the group references %v: %v", stripes, err)
+	}
+	must(t, commit(s, (*store.Txn).DeleteGroup))
+	before, err := s.Stripes(1)
+	must(t, err)
+	s, err = store.Open(store.Config{FS: mem.CrashClone(nil), Dir: dir, Engine: sortedtest.Engine{}, Manual: true})
+	must(t, err)
+	defer s.Abandon()
+	if after, err := s.Stripes(1); err != nil || len(after) > len(before) {
+		t.Fatalf("the group referenced %v, and now %v: %v", before, after, err)
+	}
 }

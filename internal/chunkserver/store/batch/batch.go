@@ -14,8 +14,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 )
 
-// inlineBlocksMax is the size of the largest extent whose checksums are in the index.
-const inlineBlocksMax = 16
+const (
+	// inlineBlocksMax is the size of the largest extent whose checksums are in the index.
+	inlineBlocksMax = 16
+	// unsyncedSegmentsMax bounds the files that a batch keeps open.
+	unsyncedSegmentsMax = 256
+)
 
 // Disk is what batches change. Only one batch may exist at a time.
 type Disk struct {
@@ -78,6 +82,7 @@ func (b *Batch) Append(e *extent.Extent, blocks []byte) {
 
 func (b *Batch) flushBuffer() {
 	if len(b.disk.buffer) > 0 {
+		b.written[b.buffered.segment] = true
 		b.write(func() error { return b.disk.Writer.Write(b.buffered.segment, b.disk.buffer, b.buffered.offset) })
 	}
 	b.disk.buffer = b.disk.buffer[:0]
@@ -86,7 +91,7 @@ func (b *Batch) flushBuffer() {
 // Adopt counts an extent whose blocks are new in their segment. A long one moves its checksums there.
 func (b *Batch) Adopt(e *extent.Extent) {
 	row := b.Segment(e.Segment)
-	if row.Total, b.written[e.Segment] = row.Total+uint64(e.Blocks()), true; e.Blocks() > inlineBlocksMax {
+	if row.Total += uint64(e.Blocks()); e.Blocks() > inlineBlocksMax {
 		e.Ref = extent.Ref{Hash: e.Sums.Hash(), Offset: uint32(row.SumsEnd) + uint32(len(b.sums[e.Segment])), Blocks: uint16(e.Blocks())}
 		b.sums[e.Segment], e.Sums = append(b.sums[e.Segment], e.Sums...), nil
 	}
@@ -101,7 +106,17 @@ func (b *Batch) Overwrite(e *extent.Extent, blocks []byte) (ok bool) {
 		}
 		return ignoreVanished(err)
 	})
+	if len(b.written) > unsyncedSegmentsMax {
+		b.sync()
+	}
 	return ok
+}
+
+func (b *Batch) sync() {
+	for _, number := range slices.Sorted(maps.Keys(b.written)) {
+		b.write(func() error { return ignoreVanished(b.disk.Segments.Sync(number)) })
+	}
+	clear(b.written)
 }
 
 // ignoreVanished hides the error for a segment whose file is gone. Its blocks are damaged, like those of a bad sector.
@@ -117,6 +132,7 @@ func (b *Batch) Commit() error {
 	b.flushBuffer()
 	for _, number := range slices.Sorted(maps.Keys(b.sums)) {
 		row := b.Segment(number)
+		b.written[number] = true
 		b.write(func() error {
 			end, err := b.disk.Segments.AppendSums(number, row.SumsEnd, b.sums[number])
 			if err == nil {
@@ -125,9 +141,7 @@ func (b *Batch) Commit() error {
 			return ignoreVanished(err)
 		})
 	}
-	for _, number := range slices.Sorted(maps.Keys(b.written)) {
-		b.write(func() error { return ignoreVanished(b.disk.Segments.Sync(number)) })
-	}
+	b.sync()
 	spans := b.disk.Writer.Spans()
 	for _, span := range spans {
 		b.Grow(span)

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/batch"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // stepTime is the time after which a step starts no further work.
@@ -59,30 +60,31 @@ func (c *Cleaner) Tidy() (bool, error) {
 	return true, b.Commit()
 }
 
-// Free gives dead blocks back to the file system, and records that in an edit. It stops after the time of
-// a step, and continues there at the next call.
-func (c *Cleaner) Free(edit *index.Edit) error {
-	var removed []uint64
-	for inTime, first := c.timer(), true; first || inTime(); first = false {
+// Free gives dead blocks back to the file system, and records that in an edit. Unless all is set, it stops
+// after the time of a step, and continues there at the next call.
+func (c *Cleaner) Free(edit *index.Edit, all bool) error {
+	if all {
+		c.nextDead = 0
+	}
+	for inTime, first := c.timer(), true; first || all || inTime(); first = false {
 		dead, err := c.disk.Index.NextDead(c.nextDead)
 		if dead == nil && err == nil && first {
 			dead, err = c.disk.Index.NextDead(0)
 		}
-		if err != nil {
+		if c.nextDead = 0; dead == nil || err != nil {
 			return err
 		}
-		if dead == nil {
-			c.nextDead = 0
-			break
-		}
-		// Even a punch can need space, for the file's extent tree.
 		if dead.Whole {
-			removed = append(removed, dead.Segment)
-		} else if err := c.disk.Retry(func() error { return c.disk.Segments.Punch(dead.Segment, dead.Ranges) }); err != nil {
+			err = c.disk.Segments.Remove(dead.Segment)
+		} else {
+			err = c.disk.Segments.Punch(dead.Segment, dead.Ranges)
+		}
+		switch c.nextDead = dead.Segment + 1; {
+		case err == nil:
+			edit.Freed(dead)
+		case vfs.Judge(err) != vfs.Full: // a punch can need a block for the file's extent tree, and is repeated later
 			return err
 		}
-		edit.Freed(dead)
-		c.nextDead = dead.Segment + 1
 	}
-	return c.disk.Segments.Remove(removed)
+	return nil
 }

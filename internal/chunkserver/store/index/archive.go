@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strconv"
 
 	"github.com/klauspost/compress/snappy"
@@ -40,6 +41,13 @@ type archiveState struct {
 	cursor string
 	// dumpSize is the size of the file when its dump was complete.
 	dumpSize uint64
+}
+
+// setEnd completes the state for a section of a size.
+func (a *archiveState) setEnd(size int) {
+	if a.end = a.start + extent.RoundUp(uint64(size)); a.cursor == "" && a.dumpSize == 0 {
+		a.dumpSize = a.end
+	}
 }
 
 // section is one commit in the archive.
@@ -93,7 +101,7 @@ func (a archive) append(c *commit, ops []sorted.Op) error {
 	at, payload := &c.archive, snappy.Encode(nil, b)
 	b = binary.LittleEndian.AppendUint32([]byte(sectionMagic), uint32(len(payload)))
 	b = append(coding.AppendFixed(b, sectionHash(at.file, at.start, payload)), payload...)
-	at.end = at.start + extent.RoundUp(uint64(len(b)))
+	at.setEnd(len(b))
 	b = append(b, make([]byte, int(at.end-at.start)-len(b))...)
 
 	open := a.FS.Open
@@ -138,7 +146,7 @@ func readSection(f vfs.File, file, start uint64) *section {
 	}
 	s := decodeSection(b)
 	if s != nil {
-		s.commit.archive.end = start + extent.RoundUp(uint64(sectionHeaderSize+len(payload)))
+		s.commit.archive.setEnd(sectionHeaderSize + len(payload))
 	}
 	return s
 }
@@ -154,17 +162,31 @@ func decodeSection(b []byte) *section {
 	return s
 }
 
-// section returns the section of a commit, or nil.
-func (a archive) section(c commit) *section {
-	f, err := a.FS.Open(a.name(c.archive.file))
+// last returns the last intact section and makes it durable, or returns nil.
+func (a archive) last() *section {
+	numbers, _ := a.files() // the copies work without the archive
+	for _, file := range slices.Backward(numbers) {
+		if s := a.lastOf(file); s != nil {
+			return s
+		}
+	}
+	return nil
+}
+
+func (a archive) lastOf(file uint64) (s *section) {
+	f, err := a.FS.Open(a.name(file))
 	if err != nil {
 		return nil
 	}
 	defer f.Close()
-	if s := readSection(f, c.archive.file, c.archive.start); s != nil && s.commit.id == c.id {
-		return s
+	size, err := f.Size()
+	if errors.Join(err, f.Sync(), a.FS.SyncDir(a.Dir)) != nil {
+		return nil
 	}
-	return nil
+	for start := extent.RoundUp(uint64(size)); start > 0 && s == nil; start -= extent.BlockSize {
+		s = readSection(f, file, start-extent.BlockSize)
+	}
+	return s
 }
 
 // replay calls visit for each intact section in order.

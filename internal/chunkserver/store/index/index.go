@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"path"
 	"sync/atomic"
 
@@ -57,9 +58,13 @@ func newIndex(c Config) *Index {
 	return x
 }
 
-// Create replaces both copies by an empty index. The index exists only after its first commit.
+// Create replaces both copies and the archive by an empty index. The index exists only after its first commit.
 func Create(c Config) (*Index, error) {
 	x := newIndex(c)
+	x.rows.commit.store = rand.Uint64()
+	if err := c.Archive.FS.RemoveAll(c.Archive.Dir); err != nil {
+		return nil, err
+	}
 	for i := range x.rows.copies {
 		if err := x.rows.copies[i].reset(c.Engine); err != nil {
 			x.Close()
@@ -74,7 +79,7 @@ func Create(c Config) (*Index, error) {
 func Open(c Config) (*Index, error) {
 	x := newIndex(c)
 	lost, err := x.rows.open()
-	if lost == nil {
+	if err == nil {
 		err = x.loadRoot()
 	}
 	if lost != nil {

@@ -29,21 +29,24 @@ var (
 type Place struct {
 	FS  vfs.FS
 	Dir string
+	// Separate says that the directory is on another disk. The store does not wait for space there.
+	Separate bool
 }
 
 // commit identifies the state of a copy. The random IDs tell copies apart that have diverged.
 type commit struct {
+	store                  uint64 // a random ID of the whole store
 	number, id, previousID uint64
 	archive                archiveState
 }
 
 func (c *commit) append(b []byte) []byte {
 	a := c.archive
-	return coding.AppendBytes(coding.AppendUints(b, c.number, c.id, c.previousID, a.file, a.start, a.end, a.dumpSize), a.cursor)
+	return coding.AppendBytes(coding.AppendUints(b, c.store, c.number, c.id, c.previousID, a.file, a.start, a.end, a.dumpSize), a.cursor)
 }
 
 func (c *commit) read(r *coding.Reader) {
-	*c = commit{r.Uint(), r.Uint(), r.Uint(), archiveState{file: r.Uint(), start: r.Uint(), end: r.Uint(), dumpSize: r.Uint(), cursor: string(r.Bytes())}}
+	*c = commit{r.Uint(), r.Uint(), r.Uint(), r.Uint(), archiveState{file: r.Uint(), start: r.Uint(), end: r.Uint(), dumpSize: r.Uint(), cursor: string(r.Bytes())}}
 }
 
 func (c *commit) op() sorted.Op { return sorted.Op{Key: commitKey, Value: c.append(nil)} }
@@ -71,22 +74,38 @@ type mirrorCopy struct {
 	cursor []byte
 }
 
-// open opens both copies. It brings one up to date that has missed only the last commit, as a crash leaves
-// it. If neither is usable, it returns the one that has the least to lose.
+// open opens both copies, and completes the archive's last commit if a crash has interrupted it. If neither
+// copy is usable, it returns the one that has the least to lose.
 func (m *mirror) open() (lost *mirrorCopy, err error) {
 	var commits [2]commit
 	var errs [2]error
-	suspect := m.isSuspect()
+	suspect, last := m.isSuspect(), m.archive.last()
+	stores := map[uint64]bool{}
+	if last != nil {
+		stores[last.commit.store] = true
+	}
 	for i := range m.copies {
-		if commits[i], errs[i] = m.copies[i].open(m.engine); errs[i] == nil && suspect {
-			errs[i] = readAll(m.copies[i].store)
+		if commits[i], errs[i] = m.copies[i].open(m.engine); errs[i] == nil {
+			stores[commits[i].store] = true
+		}
+	}
+	if len(stores) > 1 {
+		return nil, fmt.Errorf("%s, %s and %s belong to different stores; check which disks are mounted there", m.copies[0].Dir, m.copies[1].Dir, m.archive.Dir)
+	}
+	for i := range m.copies {
+		c := &m.copies[i]
+		if errs[i] == nil && last != nil && last.commit.previousID == commits[i].id {
+			_ = c.store.Apply(append(last.ops, last.commit.op())) // the commit row has the outcome
+			commits[i], errs[i] = c.lastCommit()
+		}
+		if errs[i] == nil && suspect {
+			errs[i] = readAll(c.store)
 		}
 	}
 	newer := int(coding.Flag(commits[1].number > commits[0].number))
-	if older := 1 - newer; errs[older] == nil && commits[older] != commits[newer] {
-		errs[older] = errors.New("it is out of date")
-		if s := m.archive.section(commits[newer]); s != nil && s.commit.previousID == commits[older].id {
-			errs[older] = m.copies[older].store.Apply(append(s.ops, commits[newer].op()))
+	for i := range m.copies {
+		if errs[i] == nil && (commits[i].id != commits[newer].id || last != nil && last.commit.number > commits[i].number+1) {
+			errs[i] = fmt.Errorf("%s is out of date", m.copies[i].Dir)
 		}
 	}
 	if errs[0] != nil && errs[1] != nil {
@@ -114,7 +133,11 @@ func (c *mirrorCopy) open(engine sorted.Engine) (commit, error) {
 		return commit{}, fmt.Errorf("open %s: %w", c.Dir, err)
 	}
 	c.store = store
-	value, ok, err := store.Get(commitKey)
+	return c.lastCommit()
+}
+
+func (c *mirrorCopy) lastCommit() (commit, error) {
+	value, ok, err := c.store.Get(commitKey)
 	if err == nil && !ok {
 		err = errors.New("it is incomplete")
 	}
@@ -136,7 +159,7 @@ func (c *mirrorCopy) setComplete() {
 
 // next returns the identity of the next commit.
 func (m *mirror) next() commit {
-	return commit{number: m.commit.number + 1, id: rand.Uint64(), previousID: m.commit.id}
+	return commit{store: m.commit.store, number: m.commit.number + 1, id: rand.Uint64(), previousID: m.commit.id}
 }
 
 // apply commits to both copies in turn. A copy that fails is given up, unless its disk is full. After
@@ -152,7 +175,7 @@ func (m *mirror) apply(c commit, ops []sorted.Op) error {
 			continue
 		}
 		err := to.store.Apply(append(ops[:len(ops):len(ops)], c.op()))
-		if err != nil && (vfs.Judge(err) == vfs.Full || !m.giveUp(i, complete, err)) {
+		if err != nil && (vfs.Judge(err) == vfs.Full && !to.Separate || !m.giveUp(i, complete, err)) {
 			return err
 		}
 	}

@@ -40,7 +40,7 @@ func (m *mirror) archiveCommit(c *commit, ops []sorted.Op) error {
 	}
 	err := m.archive.append(c, ops)
 	if dumping && at.cursor == "" && err == nil {
-		at.dumpSize, err = at.end, m.archive.removeBefore(at.file)
+		err = m.archive.removeBefore(at.file)
 	}
 	if err != nil {
 		m.log.Warn("cannot write the archive of the index, which starts anew", "dir", m.archive.Dir, "error", err)

@@ -276,22 +276,17 @@ func (s *Files) Punch(number uint64, ranges []Range) error {
 	return err
 }
 
-// Remove durably removes segments.
-func (s *Files) Remove(numbers []uint64) error {
-	for _, number := range numbers {
-		// An open file would keep its space.
-		_ = s.use(number, false, func(f *file) error {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			f.removed = true
-			return nil
-		})
-		if err := s.fs.Remove(s.name(number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	if len(numbers) == 0 {
+// Remove durably removes a segment.
+func (s *Files) Remove(number uint64) error {
+	// An open file would keep its space.
+	_ = s.use(number, false, func(f *file) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		f.removed = true
 		return nil
+	})
+	if err := s.fs.Remove(s.name(number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return s.fs.SyncDir(s.dir)
 }
