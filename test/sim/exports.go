@@ -96,7 +96,8 @@ func (r *run) export(ctx context.Context, files ...string) ([]string, error) {
 	existing := &wire.Make{Parent: busy, Name: busyFile, Type: ashlar.TypeFile, Mode: 0o666}
 	published, perr := admin.PublishDirectory(ctx, k, admin.PublishedDirectory{Volume: "v", Client: "mounters", Rules: []admin.ExportRule{rule}})
 	return []string{"/v", published}, errors.Join(err, perr, r.administer(existing),
-		admin.AddExports(ctx, k, admin.Export{Volume: "v", Rules: []admin.ExportRule{rule}, AnonymousRoot: true}), k.Close(ctx))
+		admin.AddExports(ctx, k, admin.Export{Volume: "v", Rules: []admin.ExportRule{rule}, AnonymousRoot: true}),
+		k.Admin().AwaitExports(ctx), k.Close(ctx))
 }
 
 // open mounts. Some clients soon give up a connection that is silent, and so send again what is under way.

@@ -15,9 +15,11 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/service"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // What gateways serve: an image of which initiators use a few blocks, a chunk apart, and
@@ -113,9 +115,10 @@ func (e *endpoint) Stands() bool {
 
 // gatewayRole is the gateway of a process, as package node puts it together.
 type gatewayRole struct {
-	now    atomic.Pointer[service.Gateway]
-	cancel context.CancelFunc
-	ended  chan error
+	now     atomic.Pointer[service.Gateway]
+	exports nfs.Reloader
+	cancel  context.CancelFunc
+	ended   chan error
 }
 
 // startGateway begins the role, which goes on by itself.
@@ -124,6 +127,9 @@ func (p *process) startGateway(local *rpc.Local, process ashlar.Incarnation) {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.gateway = &gatewayRole{cancel: cancel, ended: make(chan error, 1)}
 	service.Handle(p.server, p.gateway.now.Load)
+	p.server.Handle((*wire.ReloadExports)(nil).Kind(), func(ctx context.Context, _ *rpc.Request) (wire.Message, error) {
+		return nil, p.gateway.exports.Reload(ctx)
+	})
 	conf := plumbing.InNode(c.sessionWith(p.ring, "gateway "+m.name, m.name, m.clock), local, p.ring)
 	if !c.conf.NoProofOfDeath {
 		conf.Process = process
@@ -168,7 +174,7 @@ func (g *gatewayRole) run(ctx context.Context, p *process, conf sdk.Config) erro
 		served.Go(func() error { return m.serveS3(ctx, conf, p.secret) })
 	}
 	if m.c.conf.Mounters > 0 {
-		m.serveNFS(ctx, conf, k, p.secret)
+		m.serveNFS(ctx, conf, k, p.secret, &g.exports)
 	}
 	<-ctx.Done()
 	sctx, stop := context.WithTimeout(context.Background(), gatewayStop)

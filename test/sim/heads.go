@@ -160,10 +160,10 @@ func lostHeads(conf Config, length time.Duration) (out Schedule) {
 }
 
 // serveNFS serves exports until ctx ends.
-func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, gateway *sdk.Client, secret func() []byte) {
+func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, gateway *sdk.Client, secret func() []byte, exports *nfs.Reloader) {
 	conf.Name = "nfs " + m.name
 	nfs.Run(ctx, nfs.Config{
-		Name: m.name, Lease: plumbing.Sessions(gateway),
+		Name: m.name, Lease: plumbing.Sessions(gateway), Reloader: exports,
 		Listen: fmt.Sprintf(":%d", nfsPort), Version3: true, Network: headNetwork{m}, Local: m.has, Secret: secret, Documents: gateway, Logger: conf.Logger,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			k, err := sdk.DialConfig(ctx, conf)
