@@ -3,6 +3,7 @@ package store_test
 import (
 	"errors"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 
@@ -192,4 +193,8 @@ func TestTheArchiveIsPreferredToAnOutdatedCopy(t *testing.T) {
 	remove(t, disk, "index-0", "index-1")
 	must(t, disk.Rename(dir+"/old", dir+"/index-0"))
 	must(t, errors.Join(m.open(storetest.Kill), m.check(0), m.Audit(), m.Close()))
+	// An archive without gaps can still lack its last commits, so the replaced copy is kept.
+	if names := files(t, disk, ""); !slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, "index-0.damaged-") }) {
+		t.Errorf("the replaced copy is not among %v", names)
+	}
 }

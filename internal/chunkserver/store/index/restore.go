@@ -124,16 +124,17 @@ func (x *Index) restore(to *mirrorCopy) error {
 	if err := e.Commit(); err != nil {
 		return err
 	}
-	// The other copy must not pass for the newer one. It is kept if it may have rows that are now lost.
+	// The other copy must not be opened again. It is kept, because it may have commits after the archive's last.
 	other := &x.rows.copies[coding.Flag(to == &x.rows.copies[0])]
-	if other.close(); exact {
-		return other.FS.RemoveAll(other.Dir)
-	}
-	err = other.FS.Rename(other.Dir, fmt.Sprint(other.Dir, ".damaged-", e.commit.number))
-	if errors.Is(err, fs.ErrNotExist) {
+	other.close()
+	kept := fmt.Sprintf("%s.damaged-%x", other.Dir, e.commit.id)
+	if err := other.FS.Rename(other.Dir, kept); errors.Is(err, fs.ErrNotExist) {
 		return nil
+	} else if err != nil {
+		return err
 	}
-	return err
+	x.rows.log.Warn("a damaged copy of the index was kept; remove it when the disk is in sync again", "dir", kept)
+	return other.FS.SyncDir(path.Dir(kept))
 }
 
 // recount makes an index consistent that lacks some commits. It derives all counts from the extents, and
