@@ -25,7 +25,7 @@ func (s synced) append(b []byte) []byte {
 	return coding.AppendUints(b, recordSynced, s.segment, s.before)
 }
 
-// checkpointed is the first record after those of a checkpoint. It names the last commit of the index,
+// checkpointed is the first record that a checkpoint does not include. It names the last commit of the index,
 // so that an older index is noticed after the blocks that it references were freed.
 type checkpointed struct{ commit uint64 }
 

@@ -48,7 +48,7 @@ type space struct {
 	queue sync.Mutex
 
 	mu       sync.Mutex
-	free     uint64 // as measured, less what was allocated since
+	free     uint64 // the last measurement, minus later allocations
 	measured clock.Time
 	reserved uint64 // for blocks that are not yet in a segment
 }

@@ -86,18 +86,18 @@ func TestARefusedTransactionChangesNothing(t *testing.T) {
 	must(t, errors.Join(write(s, 1, 0, block, 1), write(s, 2, 0, block, 1)))
 	var v extent.Version
 	for name, build := range map[string]func(*store.Txn){
-		"an unaligned write":        func(t *store.Txn) { t.Write(1, 1, []byte{1}, nil, v) },
-		"an empty write":            func(t *store.Txn) { t.Write(1, 0, nil, nil, v) },
-		"a long write":              func(t *store.Txn) { t.Write(1, 0, make([]byte, mib+1), nil, v) },
-		"a write across chunks":     func(t *store.Txn) { t.Write(1, extent.Position(1, 0)-block, make([]byte, 2*block), nil, v) },
-		"a write after the end":     func(t *store.Txn) { t.Write(1, extent.Endless, []byte{1}, nil, v) },
-		"a write to layer 0":        func(t *store.Txn) { t.Write(0, 0, []byte{1}, nil, v) },
-		"zeros that end in a block": func(t *store.Txn) { t.Zero(1, 0, 100, v) },
-		"a layer on itself":         func(t *store.Txn) { t.SetLayer(1, index.Record{Parent: 1}) },
-		"another family":            func(t *store.Txn) { t.SetLayer(1, index.Record{Family: 9}) },
-		"a merge of strangers":      func(t *store.Txn) { t.Merge(1, 2, 2, v) },
-		"a group's deletion":        func(t *store.Txn) { t.DeleteGroup() },
-		"a huge value":              func(t *store.Txn) { t.SetValue("v", strings.Repeat("x", mib)) },
+		"an unaligned write":          func(t *store.Txn) { t.Write(1, 1, []byte{1}, nil, v) },
+		"an empty write":              func(t *store.Txn) { t.Write(1, 0, nil, nil, v) },
+		"a long write":                func(t *store.Txn) { t.Write(1, 0, make([]byte, mib+1), nil, v) },
+		"a write across chunks":       func(t *store.Txn) { t.Write(1, extent.Position(1, 0)-block, make([]byte, 2*block), nil, v) },
+		"a write after the end":       func(t *store.Txn) { t.Write(1, extent.Endless, []byte{1}, nil, v) },
+		"a write to layer 0":          func(t *store.Txn) { t.Write(0, 0, []byte{1}, nil, v) },
+		"zeros that end in a block":   func(t *store.Txn) { t.Zero(1, 0, 100, v) },
+		"a layer on itself":           func(t *store.Txn) { t.SetLayer(1, index.Record{Parent: 1}) },
+		"another family":              func(t *store.Txn) { t.SetLayer(1, index.Record{Family: 9}) },
+		"a merge of unrelated layers": func(t *store.Txn) { t.Merge(1, 2, 2, v) },
+		"a group's deletion":          func(t *store.Txn) { t.DeleteGroup() },
+		"a huge value":                func(t *store.Txn) { t.SetValue("v", strings.Repeat("x", mib)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			wantKind(t, commit(s, func(t *store.Txn) {

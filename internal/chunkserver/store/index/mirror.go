@@ -75,7 +75,7 @@ type mirrorCopy struct {
 }
 
 // open opens both copies, and completes the archive's last commit if a crash has interrupted it. If neither
-// copy is usable, it returns the one that has the least to lose.
+// copy is usable, it returns the older copy, which a restore may replace.
 func (m *mirror) open() (lost *mirrorCopy, err error) {
 	var commits [2]commit
 	var errs [2]error

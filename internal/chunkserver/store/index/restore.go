@@ -23,7 +23,7 @@ const (
 )
 
 // archiveCommit adds a commit to the archive, with the next rows of a running dump. It starts a dump when
-// the file has grown by half. If the archive cannot be written, it is removed, and the next commit starts anew.
+// the file has grown by half. If the archive cannot be written, it is removed, and the next commit rebuilds it.
 func (m *mirror) archiveCommit(c *commit, ops []sorted.Op) error {
 	at := &c.archive
 	*at = m.commit.archive
@@ -43,7 +43,7 @@ func (m *mirror) archiveCommit(c *commit, ops []sorted.Op) error {
 		err = m.archive.removeBefore(at.file)
 	}
 	if err != nil {
-		m.log.Warn("cannot write the archive of the index, which starts anew", "dir", m.archive.Dir, "error", err)
+		m.log.Warn("cannot write the archive of the index; it is removed, and the next commit rebuilds it", "dir", m.archive.Dir, "error", err)
 		*at = archiveState{}
 		_ = m.archive.removeBefore(math.MaxUint64) // a restore notices the gap in any case
 	}

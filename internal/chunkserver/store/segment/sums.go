@@ -17,7 +17,7 @@ const (
 // their own pages, so that an interrupted write cannot damage earlier ones.
 func (s *Files) AppendSums(number, offset uint64, sums []byte) (end uint64, err error) {
 	if end = offset + extent.RoundUp(uint64(len(sums))); end > sumsRoom {
-		return 0, fmt.Errorf("segment %x has no room for more checksums", number)
+		return 0, fmt.Errorf("the checksum area of segment %x is full", number)
 	}
 	sums = append(sums, make([]byte, int(end-offset)-len(sums))...)
 	return end, s.use(number, true, func(f *file) error {
