@@ -92,7 +92,7 @@ func (in *instance) findDirs(shares []admin.Share) error {
 			if errors.Is(err, syscall.EACCES) { // root gets EACCES only for a denied link
 				lacks = errors.Join(lacks, fmt.Errorf("share %s is closed because %s or one of its parents is a symbolic link: restore the directory, or run `ashlar share remove '%[1]s'`", s.Name, s.Source()))
 			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
-				lacks = errors.Join(lacks, fmt.Errorf("%s the directory %s does not exist; create it or rename it back, or change the share with `ashlar share set '%s' --path VOLUME:/PATH`", shareProblem(s.Name), s.Source(), s.Name))
+				lacks = errors.Join(lacks, fmt.Errorf("%s the directory %s does not exist; create it or rename it back, or give the share's users another directory with `ashlar share set '%s' --path VOLUME:/PATH --force`", shareProblem(s.Name), s.Source(), s.Name))
 			} else if err == nil && s.Team && lacksTeam(sharePath(&s), s.TeamGID) {
 				lacks = errors.Join(lacks, fmt.Errorf("the team of share %s cannot use %s, which may have been replaced: rename the original back, or run `ashlar share set '%[1]s' --team --force`", s.Name, s.Source()))
 			}
