@@ -43,7 +43,11 @@ func atEveryCrash(t *testing.T, seed uint64, crash storetest.Crash, operations i
 	mem := vfs.NewMem()
 	m, found := newMachine(t, mem, engineFor(seed), seed), new(crashes)
 	must(t, errors.Join(m.open(storetest.Kill), m.run(int(seed%8)*40), m.Close()))
-	m.config.FS = crashing(mem, seed, crash, func(disk *vfs.Mem, at string) { found.add(m, disk, at) })
+	fsys := crashing(mem, seed, crash, func(disk *vfs.Mem, at string) { found.add(m, disk, at) })
+	m.config.FS = fsys
+	for _, g := range m.groups {
+		g.Guard = fsys.Do // a transaction could otherwise finish between the copies of the disk and of the model
+	}
 	checked := 0
 	for i := range operations + 2 {
 		switch i {
@@ -66,7 +70,7 @@ func atEveryCrash(t *testing.T, seed uint64, crash storetest.Crash, operations i
 	}
 }
 
-func crashing(mem *vfs.Mem, seed uint64, crash storetest.Crash, check func(*vfs.Mem, string)) vfs.FS {
+func crashing(mem *vfs.Mem, seed uint64, crash storetest.Crash, check func(*vfs.Mem, string)) *crashtest.FS {
 	if crash == storetest.Kill {
 		return crashtest.NewKill(mem, seed, check)
 	}

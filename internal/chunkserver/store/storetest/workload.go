@@ -26,6 +26,8 @@ func (s state) ids() []ashlar.LayerID { return slices.Sorted(maps.Keys(s)) }
 // time may change it, while others call Clone.
 type Group struct {
 	ID ashlar.PGID
+	// Guard, unless nil, runs each change of the model. It lets a test copy the disk and the model at one instant.
+	Guard func(change func())
 
 	rng     *rand.Rand
 	stripes *Stripes
@@ -55,9 +57,16 @@ func (g *Group) Clone() *Group {
 }
 
 func (g *Group) update(f func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	f()
+	change := func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		f()
+	}
+	if g.Guard != nil {
+		g.Guard(change)
+	} else {
+		change()
+	}
 }
 
 // Sync syncs the group.
