@@ -88,7 +88,8 @@ type store struct {
 // database is one opening of a store.
 type database struct {
 	*pebble.DB
-	fs        *fusedFS
+	files     *trackedFS
+	fs        *fusedFS // over files
 	scheduler *Scheduler
 	readOnly  bool
 	damage    atomic.Pointer[error]
@@ -116,7 +117,8 @@ func (s *store) reopen(old *database, readOnly bool) error {
 }
 
 func (s *store) openDatabase(readOnly bool) (*database, error) {
-	db := &database{fs: &fusedFS{FS: FS(s.fs)}, scheduler: NewScheduler(), readOnly: readOnly}
+	files := &trackedFS{FS: FS(s.fs)}
+	db := &database{files: files, fs: &fusedFS{FS: files}, scheduler: NewScheduler(), readOnly: readOnly}
 	if readOnly {
 		db.fs.cause.Store(&fs.ErrPermission)
 	}
@@ -143,6 +145,7 @@ func (s *store) openDatabase(readOnly bool) (*database, error) {
 		if db.DB != nil {
 			_ = db.close()
 		}
+		db.files.closeAll()
 		return nil, err
 	}
 	db.scheduler.Begin()
@@ -172,6 +175,7 @@ func (db *database) run(f func() error) (err error) {
 }
 
 func (db *database) close() (err error) {
+	defer db.files.closeAll()
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("the storage engine failed: %v", p)
