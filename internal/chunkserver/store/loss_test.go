@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/storetest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -68,6 +69,48 @@ func TestAnIndexWhoseLastCopyFailsIsRestoredAtTheNextStart(t *testing.T) {
 		s.Abandon()
 	}
 	must(t, errors.Join(m.open(storetest.Kill), m.VerifyIndex(), m.check(0), m.Audit(), m.Close()))
+	mustKeepAReplacedCopy(t, disk, ".damaged-")
+}
+
+func mustKeepAReplacedCopy(t *testing.T, disk *vfs.Mem, infix string) {
+	t.Helper()
+	if names := files(t, disk, ""); !slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, infix) }) {
+		t.Errorf("the replaced copy is not among %v", names)
+	}
+}
+
+// A small table fits into one sector, with its checksums. I-15.
+func TestATableThatIsReplacedByAnotherOfItsSizeIsNoticed(t *testing.T) {
+	mem := disk(200 * mib)
+	c := store.Config{FS: mem, Dir: dir, Engine: pebble, Manual: true}
+	s, replaced := create(t, c), 0
+	for op := uint64(1); op <= 40; op++ {
+		must(t, errors.Join(write(s, ashlar.LayerID(op), 0, block, op), s.Checkpoint()))
+		base := mem.CrashClone(nil)
+		bySize := map[int64]string{}
+		for _, name := range append(files(t, base, "index-1"), files(t, base, "index-0")...) {
+			info, err := base.Stat(name)
+			must(t, err)
+			other := bySize[info.Size()]
+			if path.Ext(name) != ".sst" || info.Size() > block {
+				continue
+			} else if bySize[info.Size()] = name; other == "" || path.Dir(name) != dir+"/index-0" || path.Base(other) == path.Base(name) {
+				continue
+			}
+			damaged := base.CrashClone(nil)
+			must(t, damaged.Overwrite(name, sector{other, 0}.read(base, info.Size()), 0))
+			c.FS, replaced = damaged, replaced+1
+			again, err := store.Open(c)
+			must(t, err)
+			for i := uint64(1); i <= op; i++ {
+				mustRead(t, again, ashlar.LayerID(i), 0, block, i)
+			}
+			again.Abandon()
+		}
+	}
+	if replaced == 0 {
+		t.Fatal("no two tables had the same size")
+	}
 }
 
 // mustBeIncomplete checks that a store reports a loss across a restart, frees nothing, and works on.
@@ -95,7 +138,7 @@ func mustBeIncomplete(t *testing.T, m *machine, disk *vfs.Mem) {
 	}
 	s, err := store.Open(m.config)
 	must(t, err)
-	must(t, errors.Join(s.MarkComplete(), s.Settle()))
+	must(t, errors.Join(s.MarkComplete(), s.Audit()))
 	s.Abandon()
 	if s, err = store.Open(m.config); err != nil || s.Incomplete() != "" {
 		t.Fatalf("after MarkComplete: %v, %q", err, s.Incomplete())
@@ -194,7 +237,5 @@ func TestTheArchiveIsPreferredToAnOutdatedCopy(t *testing.T) {
 	must(t, disk.Rename(dir+"/old", dir+"/index-0"))
 	must(t, errors.Join(m.open(storetest.Kill), m.check(0), m.Audit(), m.Close()))
 	// An archive without gaps can still lack its last commits, so the replaced copy is kept.
-	if names := files(t, disk, ""); !slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, "index-0.damaged-") }) {
-		t.Errorf("the replaced copy is not among %v", names)
-	}
+	mustKeepAReplacedCopy(t, disk, "index-0.damaged-")
 }

@@ -100,7 +100,11 @@ func Open(c Config) (*Index, error) {
 func (x *Index) loadRoot() error {
 	root := new(Root)
 	ok, err := x.get([]byte{tableRoot}, root)
-	if x.root.Store(root); !ok && err == nil {
+	switch x.root.Store(root); {
+	case root.otherFormat != 0:
+		cause := fmt.Errorf("the store has format version %d, but this program reads version %d; install the release that wrote it", root.otherFormat, FormatVersion)
+		return ashlar.E("open", ashlar.Version, "", cause)
+	case !ok && err == nil:
 		return errors.New("the index has no root")
 	}
 	return err

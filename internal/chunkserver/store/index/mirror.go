@@ -128,7 +128,7 @@ func readAll(s sorted.Store) error {
 
 func (c *mirrorCopy) open(engine sorted.Engine) (commit, error) {
 	// A copy that cannot be written yet can still be read.
-	store, err := engine.Open(c.FS, c.Dir)
+	store, err := openMasked(engine, c.Place)
 	if err != nil {
 		return commit{}, fmt.Errorf("open %s: %w", c.Dir, err)
 	}
@@ -288,10 +288,10 @@ func (m *mirror) rowsFrom(from []byte, limit int) (rows []sorted.Op, next []byte
 // reset replaces a copy by an empty one.
 func (c *mirrorCopy) reset(engine sorted.Engine) (err error) {
 	c.close()
-	if err := errors.Join(c.FS.RemoveAll(c.Dir), vfs.MakeDir(c.FS, c.Dir)); err != nil {
+	if err := errors.Join(c.FS.RemoveAll(c.Dir), vfs.MakeDir(c.FS, c.Dir), addSalt(c.Place)); err != nil {
 		return err
 	}
-	if c.store, err = engine.Open(c.FS, c.Dir); err == nil {
+	if c.store, err = openMasked(engine, c.Place); err == nil {
 		c.cursor = firstKey
 	}
 	return err

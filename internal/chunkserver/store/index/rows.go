@@ -82,6 +82,8 @@ type Root struct {
 	Clean bool
 	// Incomplete says why the store may have lost durable changes, or is empty.
 	Incomplete string
+
+	otherFormat uint64 // the version of a root that could not be decoded
 }
 
 func (t *Root) append(b []byte) []byte {
@@ -91,7 +93,11 @@ func (t *Root) append(b []byte) []byte {
 }
 
 func (t *Root) read(r *coding.Reader) {
-	r.Require(r.Uint() == FormatVersion)
+	if version := r.Uint(); version != FormatVersion {
+		r.Require(false)
+		t.otherFormat = version
+		return
+	}
 	*t = Root{
 		JournalSize: r.Uint(), JournalSeed: r.Uint(), JournalStart: r.Uint(), NextSerial: r.Uint(), NextSegment: r.Uint(),
 		DeadBytes: r.Uint(), Clean: r.Flag(), Incomplete: string(r.Bytes()),

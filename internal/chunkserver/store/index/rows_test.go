@@ -1,11 +1,16 @@
 package index
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/coding"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+	"github.com/ashlarfs/ashlar/internal/sys/sorted"
+	"github.com/ashlarfs/ashlar/internal/sys/sorted/sortedtest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // extentRow is an extent with a fixed end.
@@ -44,4 +49,20 @@ func FuzzDecodedRowsEncodeToTheSameRows(f *testing.F) {
 			t.Fatalf("%+v became %+v: %v", first, second, err)
 		}
 	})
+}
+
+func TestAnotherFormatVersionIsNamed(t *testing.T) {
+	mem := vfs.NewMem()
+	c := Config{Engine: sortedtest.Engine{}, Places: [2]Place{{FS: mem, Dir: "/0"}, {FS: mem, Dir: "/1"}}, Archive: Place{FS: mem, Dir: "/archive"}}
+	x, err := Create(c)
+	if err == nil {
+		err = x.rows.apply(x.rows.next(), []sorted.Op{{Key: []byte{tableRoot}, Value: []byte{FormatVersion + 1}}})
+		x.Close()
+	}
+	if err == nil {
+		_, err = Open(c)
+	}
+	if !errors.Is(err, ashlar.Version) {
+		t.Errorf("Open returned %v", err)
+	}
 }
