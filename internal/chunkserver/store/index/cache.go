@@ -13,6 +13,9 @@ const (
 	windowExtents = 80
 	// entrySize is about the memory of a cache entry without its contents.
 	entrySize = 160
+	// missesPerLoad is the number of misses for which one of the smallest windows is loaded. A part that needs
+	// them may be far larger than the cache, and only its busy windows repay their loading.
+	missesPerLoad = 16
 	// stampBits selects the number of stamps.
 	stampBits = 12
 )
@@ -30,6 +33,9 @@ type cache struct {
 	stamps  [1 << stampBits]atomic.Uint64
 	// levels has the index in windowSizes that has last suited a part.
 	levels [1 << stampBits]atomic.Int32
+	// aligned says that the last short scan of a part found one extent, which ended with the range.
+	aligned [1 << stampBits]atomic.Bool
+	misses  atomic.Uint32
 }
 
 type cachedLayer struct {
@@ -108,7 +114,7 @@ func (x *Index) committedExtents(p Part, lo, hi uint64) (extent.List, error) {
 			}
 		}
 	}
-	if w, usable := windowAt(level); usable {
+	if w, usable := windowAt(level); usable && (level < len(windowSizes)-1 || x.cache.misses.Add(1)%missesPerLoad == 0) {
 		list, err := x.ScanExtents(nil, p, w.start, w.start+w.size, windowExtents+1)
 		if err != nil {
 			return nil, err

@@ -7,14 +7,45 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 )
 
-// NoLimit is a limit of ScanExtents that is never reached.
-const NoLimit = math.MaxInt
+const (
+	// NoLimit is a limit of ScanExtents that is never reached.
+	NoLimit = math.MaxInt
+	// shortRange is the longest range that ScanExtents expects to be one extent.
+	shortRange = 32 << 10
+)
 
 // ScanExtents appends up to limit extents of a part that overlap [lo, hi). It bypasses the cache.
 func (x *Index) ScanExtents(list extent.List, p Part, lo, hi uint64, limit int) (extent.List, error) {
 	if x.isNew(p.Serial) {
 		return list, nil
 	}
+	if hi-lo > shortRange {
+		return x.scanExtents(list, p, lo, hi, limit)
+	}
+	// Small writes of one size leave extents that end where the next lookups do. Getting such a row costs
+	// far less than a scan, which reads a block at each level of the engine.
+	aligned := &x.cache.aligned[p.stamp()]
+	if aligned.Load() {
+		if e, ok, err := x.extentEndingAt(p, hi); err != nil || ok && e.Start <= lo {
+			return append(list, e), err
+		}
+	}
+	before := len(list)
+	list, err := x.scanExtents(list, p, lo, hi, limit)
+	aligned.Store(len(list) == before+1 && list[before].Start <= lo && list[before].End == hi)
+	return list, err
+}
+
+func (x *Index) extentEndingAt(p Part, end uint64) (e extent.Extent, ok bool, err error) {
+	key := p.extentKey(end)
+	value, ok, err := x.rows.get(key)
+	if ok && err == nil {
+		e, err = decodeExtent(key, value)
+	}
+	return e, ok, err
+}
+
+func (x *Index) scanExtents(list extent.List, p Part, lo, hi uint64, limit int) (extent.List, error) {
 	err := x.scan(p.extentKey(lo+1), p.extentKey(extent.Endless+1), func(key, value []byte) error {
 		e, err := decodeExtent(key, value)
 		if err != nil {
