@@ -44,9 +44,11 @@ func (s *Store) background(ctx context.Context) {
 }
 
 // wake ends the sleep of the background work.
-func (s *Store) wake() {
+func (s *Store) wake() { signal(s.wakeups) }
+
+func signal(wakeups chan<- struct{}) {
 	select {
-	case s.wakeups <- struct{}{}:
+	case wakeups <- struct{}{}:
 	default:
 	}
 }

@@ -63,10 +63,10 @@ func (s *Store) Commit(t *Txn) error {
 	if err == nil {
 		reserved -= inline // the checkpoint allocates these
 	}
-	if s.space.allocated(reserved); err == nil && s.frames.unsyncedBytes() > s.sizes.Unsynced {
-		_, err = s.syncAllFrames()
+	if s.space.allocated(reserved); err != nil {
+		return err
 	}
-	return err
+	return s.limitUnsynced()
 }
 
 func (s *Store) commit(t *Txn) error {

@@ -42,6 +42,8 @@ type Sizes struct {
 	Segment uint64
 	// Unsynced bounds the frames that a start must verify.
 	Unsynced uint64
+	// Writeback is the appended data after which the store starts to write it to the device.
+	Writeback uint64
 	// Reserve is the free space that new data leaves.
 	Reserve uint64
 	Ballast uint64
@@ -65,11 +67,12 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Rotational {
 		// A lookup and an overwrite take a seek each, and a sync waits for all unsynced frames.
 		s.Cost, s.Unsynced, s.Pieces = cmp.Or(s.Cost, 2048), cmp.Or(s.Unsynced, 64<<20), cmp.Or(s.Pieces, 16)
+		s.Writeback = cmp.Or(s.Writeback, 8<<20)
 	}
 	s.Journal = cmp.Or(s.Journal, share(128, 2<<20, 160<<20))
 	s.Inline = cmp.Or(s.Inline, 64<<10-extent.BlockSize)
 	s.Segment = cmp.Or(s.Segment, share(128, 4<<20, segment.SizeMax))
-	s.Unsynced = cmp.Or(s.Unsynced, 128<<20)
+	s.Unsynced, s.Writeback = cmp.Or(s.Unsynced, 128<<20), cmp.Or(s.Writeback, extent.DataMax)
 	s.Reserve = cmp.Or(s.Reserve, max(u.Total/50, share(16, 0, 1<<30)))
 	s.Ballast = cmp.Or(s.Ballast, s.Journal/2)
 	s.Cache, s.Cost, s.Writers = cmp.Or(s.Cache, 24<<20), cmp.Or(s.Cost, 16384), cmp.Or(s.Writers, 4)

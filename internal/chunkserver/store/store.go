@@ -27,8 +27,7 @@
 //	    pacer.queue
 //	      pacer.running
 //	        group.commitMu
-//	          frameFile.syncMu
-//	            Store.mu, frames.mu, pacer.mu, space.mu   never held during a read or write of a file
+//	          Store.mu, frames.mu, pacer.mu, space.mu   never held during a read or write of a file
 package store
 
 import (
@@ -99,9 +98,9 @@ type Store struct {
 	cleaner   *cleaner.Cleaner
 	leftovers []segment.Span // from before the start
 
-	wakeups chan struct{}
-	stop    context.CancelFunc
-	stopped sync.WaitGroup
+	wakeups, syncWakeups chan struct{}
+	stop                 context.CancelFunc
+	stopped              sync.WaitGroup
 }
 
 // group is the state of a placement group in memory. It remains after the group is deleted.
@@ -161,7 +160,7 @@ func open(c Config) (*Store, error) {
 		fs: c.FS, dir: c.Dir, sizes: c.Sizes, rotational: c.Rotational, manual: c.Manual, stripes: c.Stripes, clock: c.Clock, log: c.Logger,
 		groups: map[ashlar.PGID]*group{}, active: newMemtable(), frames: frames{segments: map[uint64]*frameFile{}},
 		space:   space{fs: c.FS, dir: c.Dir, clock: c.Clock, total: c.total, reserve: c.Sizes.Reserve},
-		wakeups: make(chan struct{}, 1), stop: stop, stall: stall{started: make(chan struct{})},
+		wakeups: make(chan struct{}, 1), syncWakeups: make(chan struct{}, 1), stop: stop, stall: stall{started: make(chan struct{})},
 	}
 	if err := s.load(c); err != nil {
 		s.release()
@@ -171,6 +170,7 @@ func open(c Config) (*Store, error) {
 	s.work.checkpointed, s.work.surveyed = s.clock.Now(), s.clock.Now()
 	if !c.Manual {
 		s.stopped.Go(func() { s.background(ctx) })
+		s.stopped.Go(func() { s.syncInBackground(ctx) })
 	}
 	return s, nil
 }
@@ -187,9 +187,9 @@ func (s *Store) load(c Config) (err error) {
 		return err
 	}
 	for range s.sizes.Writers {
-		s.writers = append(s.writers, s.segments.NewWriter(s.sizes.Segment))
+		s.writers = append(s.writers, s.segments.NewWriter(s.sizes.Segment, s.sizes.Writeback))
 	}
-	s.disk = batch.Disk{Index: s.index, Segments: s.segments, Writer: s.segments.NewWriter(s.sizes.Segment), Retry: s.retryWithoutBallast}
+	s.disk = batch.Disk{Index: s.index, Segments: s.segments, Writer: s.segments.NewWriter(s.sizes.Segment, s.sizes.Writeback), Retry: s.retryWithoutBallast}
 	s.cleaner = cleaner.New(&s.disk, cleaner.Config{StepRows: s.sizes.Cost, PiecesMax: s.sizes.Pieces, Clock: s.clock})
 	s.sizes.Journal = s.index.Root().JournalSize
 	s.lastSerial.Store(s.index.Root().NextSerial - 1)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -9,7 +10,11 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/flush"
 )
+
+// earlySyncShare selects the fraction of Sizes.Unsynced at which a sync starts in the background.
+const earlySyncShare = 4
 
 // frames tracks which large writes are durable. Their blocks, the frames, are in segments, and only
 // their records are in the journal.
@@ -26,9 +31,9 @@ type frameFile struct {
 	written uint64 // the end of the last record with a frame
 	bytes   atomic.Uint64
 
-	syncMu sync.Mutex
-	// The frames of the records up to synced are durable. The record that says so ends at recorded.
-	synced, recorded uint64
+	// syncs has the offset up to which the records' frames are durable. The record that says so ends at recorded.
+	syncs    flush.Group
+	recorded atomic.Uint64
 }
 
 // pendingSync is a segment, and the end of the last record whose frame must be synced.
@@ -73,6 +78,31 @@ func (s *Store) Sync(id ashlar.PGID) error {
 	return s.fail(s.journal.Flush(max(end, recorded)))
 }
 
+// limitUnsynced waits for a sync if too many frames are unsynced. Before that, it starts one in the background.
+func (s *Store) limitUnsynced() (err error) {
+	switch bytes := s.frames.unsyncedBytes(); {
+	case bytes > s.sizes.Unsynced:
+		_, err = s.syncAllFrames()
+	case bytes > s.sizes.Unsynced/earlySyncShare:
+		signal(s.syncWakeups)
+	}
+	return err
+}
+
+// syncInBackground syncs the frames when limitUnsynced asks for it, until the store is closed or has failed.
+func (s *Store) syncInBackground(ctx context.Context) {
+	for s.Failed() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.syncWakeups:
+		}
+		if s.frames.unsyncedBytes() > s.sizes.Unsynced/earlySyncShare {
+			_, _ = s.syncAllFrames() // an error stops the store
+		}
+	}
+}
+
 // syncAllFrames syncs the frames of all groups. It returns the end of the records that say so.
 func (s *Store) syncAllFrames() (recorded uint64, err error) {
 	s.frames.mu.Lock()
@@ -87,32 +117,27 @@ func (s *Store) syncAllFrames() (recorded uint64, err error) {
 
 func (s *Store) syncFrames(pending []pendingSync) (recorded uint64, err error) {
 	for _, p := range pending {
-		end, err := s.syncFile(p)
-		if err != nil {
+		if err := p.file.syncs.Reach(p.end, func() (uint64, error) { return s.syncFile(p.file) }); err != nil {
 			return 0, s.fail(err)
 		}
-		recorded = max(recorded, end)
+		recorded = max(recorded, p.file.recorded.Load())
 	}
 	return recorded, nil
 }
 
-func (s *Store) syncFile(p pendingSync) (recorded uint64, err error) {
-	f := p.file
-	f.syncMu.Lock()
-	defer f.syncMu.Unlock()
-	if f.synced >= p.end {
-		return f.recorded, nil
-	}
+// syncFile syncs a segment, and appends the record that says so. It returns the end of the records that the sync covers.
+func (s *Store) syncFile(f *frameFile) (before uint64, err error) {
 	// A frame is written before its record is appended, and counted afterwards.
 	bytes, before := f.bytes.Swap(0), s.journal.End()
 	if err := s.segments.Sync(f.number); err != nil {
 		return 0, err
 	}
 	s.frames.unsynced.Add(-bytes)
-	if _, recorded, err = s.journal.Append(synced{f.number, before}.append(nil)); err == nil {
-		f.synced, f.recorded = before, recorded
+	_, recorded, err := s.journal.Append(synced{f.number, before}.append(nil))
+	if err == nil {
+		f.recorded.Store(recorded)
 	}
-	return recorded, err
+	return before, err
 }
 
 // forget stops tracking the frames of the records before an offset. They must be durable, with the records that say so.

@@ -6,8 +6,6 @@
 // flush the next record starts a new page, so a flushed page is never changed.
 //
 // A record survives the end of the process when Append returns, and a power loss when Flush returns.
-//
-// Lock order: Journal.flushMu, Journal.mu.
 package journal
 
 import (
@@ -16,6 +14,8 @@ import (
 	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/flush"
 )
 
 const (
@@ -45,8 +45,8 @@ type Config struct {
 type Journal struct {
 	ring
 
-	flushMu           sync.Mutex
-	appended, flushed atomic.Uint64
+	appended atomic.Uint64
+	flushes  flush.Group
 
 	mu       sync.Mutex
 	released uint64 // the records before this offset may be overwritten
@@ -71,7 +71,7 @@ func (j *Journal) Append(payload []byte) (offset, end uint64, err error) {
 	case len(payload) > RecordMax || roundUp(end)-roundDown(j.released) > j.Size:
 		return 0, 0, ErrFull
 	}
-	h := header{offset: offset, previous: j.previous, flushed: j.flushed.Load(), size: uint32(len(payload))}
+	h := header{offset: offset, previous: j.previous, flushed: j.flushes.Durable(), size: uint32(len(payload))}
 	j.pending, j.previous = j.appendHeader(j.pending, h, sum)
 	j.pending = append(j.pending, payload...)
 	// Whole pages are written, because Linux would first read a page that is not cached.
@@ -93,17 +93,11 @@ func (j *Journal) end() uint64 { return j.pendingAt + uint64(len(j.pending)) }
 func (j *Journal) End() uint64 { return j.appended.Load() }
 
 // Flush makes both copies of all records up to an offset durable. Concurrent callers share a flush.
-func (j *Journal) Flush(end uint64) error {
-	if j.flushed.Load() >= end {
-		return nil
-	}
-	j.flushMu.Lock()
-	defer j.flushMu.Unlock()
-	if j.flushed.Load() >= end {
-		return nil
-	}
+func (j *Journal) Flush(end uint64) error { return j.flushes.Reach(end, j.flush) }
+
+func (j *Journal) flush() (end uint64, err error) {
 	j.mu.Lock()
-	end, err := j.end(), j.err
+	end, err = j.end(), j.err
 	pages, at := padded(j.pending), j.pendingAt
 	j.pending, j.pendingAt, j.spare = j.spare[:0], roundUp(end), pages
 	j.mu.Unlock()
@@ -117,10 +111,8 @@ func (j *Journal) Flush(end uint64) error {
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		j.err = err
-		return err
 	}
-	j.flushed.Store(end)
-	return nil
+	return end, err
 }
 
 // Release allows the records before an offset to be overwritten.

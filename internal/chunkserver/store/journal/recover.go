@@ -140,8 +140,7 @@ func (r *Recovery) Resume() (*Journal, error) {
 	}
 	j := &Journal{ring: r.ring, released: r.start, previous: last, pendingAt: roundUp(end)}
 	j.appended.Store(end)
-	j.flushed.Store(end)
-	return j, nil
+	return j, j.flushes.Reach(end, func() (uint64, error) { return end, nil })
 }
 
 // erase writes zeros. That also allocates the file, so that later flushes change no metadata.

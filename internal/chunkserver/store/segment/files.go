@@ -46,9 +46,13 @@ type Files struct {
 	namesMu    sync.Mutex    // held during a sync of the directory
 	syncedName uint64        // the names up to this number are durable
 
-	mu   sync.Mutex
-	open map[uint64]*file
-	idle list.List // of *file, least recently used first
+	// lastRead lets most reads avoid the lock. A file in it may have been closed, and its reads then fail.
+	lastRead [idleFilesMax]atomic.Pointer[file]
+
+	mu     sync.Mutex
+	open   map[uint64]*file
+	idle   list.List // of *file, least recently used first
+	closed bool
 }
 
 // file is an open segment.
@@ -117,6 +121,9 @@ func (s *Files) acquire(number uint64) (*file, error) {
 		switch {
 		case err != nil:
 			return nil, err
+		case s.closed:
+			opened.Close()
+			return nil, fs.ErrClosed
 		case s.open[number] != nil:
 			opened.Close()
 		default:
@@ -167,12 +174,19 @@ func (s *Files) use(number uint64, writes bool, do func(*file) error) error {
 
 // Read reads whole blocks. Unreadable blocks become zeros, and it returns false if there are any.
 func (s *Files) Read(number uint64, p []byte, offset uint64) bool {
+	last := &s.lastRead[number%idleFilesMax]
+	if f := last.Load(); f != nil && f.number == number {
+		if _, err := f.ReadAt(p, int64(DataStart+offset)); err == nil {
+			return true
+		}
+	}
 	f, err := s.acquire(number)
 	if err != nil {
 		clear(p)
 		return false
 	}
 	defer s.release(f, false)
+	last.Store(f)
 	return vfs.ReadPages(p, func(p []byte, skip int) error {
 		_, err := f.ReadAt(p, int64(DataStart+offset)+int64(skip))
 		return err
@@ -295,6 +309,7 @@ func (s *Files) Remove(number uint64) error {
 func (s *Files) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.closed = true
 	for _, f := range s.open {
 		f.Close()
 	}

@@ -5,9 +5,6 @@ import (
 	"sync"
 )
 
-// writebackBytes is the amount of appended data after which its write-back starts.
-const writebackBytes = 8 << 20
-
 // Span says how far a writer has filled a segment.
 type Span struct {
 	Segment uint64
@@ -17,15 +14,18 @@ type Span struct {
 
 // Writer appends to one segment after another. Its methods may be called concurrently.
 type Writer struct {
-	files *Files
-	size  uint64
+	files           *Files
+	size, writeback uint64
 
 	mu    sync.Mutex
 	spans []Span // only the last can be open
 }
 
-// NewWriter returns a writer of segments with up to size bytes of data.
-func (s *Files) NewWriter(size uint64) *Writer { return &Writer{files: s, size: size} }
+// NewWriter returns a writer of segments with up to size bytes of data. It starts the write-back
+// whenever it has appended another writeback bytes.
+func (s *Files) NewWriter(size, writeback uint64) *Writer {
+	return &Writer{files: s, size: size, writeback: writeback}
+}
 
 // Allocate returns the address of n new bytes, for Write.
 func (w *Writer) Allocate(n uint64) (number, offset uint64, err error) {
@@ -49,8 +49,8 @@ func (w *Writer) Write(number uint64, p []byte, offset uint64) error {
 		if _, err := f.WriteAt(p, int64(DataStart+offset)); err != nil {
 			return err
 		}
-		if end := (offset + uint64(len(p))) / writebackBytes * writebackBytes; end > offset {
-			return f.Writeback(int64(DataStart+end-writebackBytes), writebackBytes)
+		if end := (offset + uint64(len(p))) / w.writeback * w.writeback; end > offset {
+			return f.Writeback(int64(DataStart+end-w.writeback), int64(w.writeback))
 		}
 		return nil
 	})
