@@ -18,6 +18,7 @@ import (
 
 // The indexes of the counts in a block device's file stat.
 const (
+	readSectorsField    = 2
 	writtenSectorsField = 6
 	flushField          = 15
 )
@@ -67,7 +68,7 @@ func (d Device) Mount(ctx context.Context) error {
 }
 
 // Counts is what a device has received.
-type Counts struct{ WrittenBytes, Flushes int }
+type Counts struct{ ReadBytes, WrittenBytes, Flushes int }
 
 // Counts returns the device's counts.
 func (d Device) Counts() (Counts, error) {
@@ -79,7 +80,8 @@ func (d Device) Counts() (Counts, error) {
 	if len(fields) <= flushField {
 		return Counts{}, fmt.Errorf("cannot count the flushes of %s: this needs Linux 5.5 or later", d.Path)
 	}
-	sectors, sectorsErr := strconv.Atoi(fields[writtenSectorsField])
+	read, readErr := strconv.Atoi(fields[readSectorsField])
+	written, writtenErr := strconv.Atoi(fields[writtenSectorsField])
 	flushes, err := strconv.Atoi(fields[flushField])
-	return Counts{sectors * 512, flushes}, errors.Join(sectorsErr, err)
+	return Counts{read * 512, written * 512, flushes}, errors.Join(readErr, writtenErr, err)
 }

@@ -31,6 +31,7 @@ type session struct {
 
 	results figures.Results
 	bars    []figures.Bar
+	limits  []figures.Limit
 }
 
 func main() {
@@ -78,9 +79,9 @@ func run() error {
 		}
 		defer pprof.StopCPUProfile()
 	}
-	for range *reps {
+	for round := range *reps {
 		for _, sc := range scenarios {
-			for name := range strings.SplitSeq(*names, ",") {
+			for _, name := range figures.Order(strings.Split(*names, ","), round) {
 				if err := s.run(ctx, sc, name); err != nil {
 					return fmt.Errorf("%s of the %s store: %w", sc.name, name, err)
 				}
@@ -88,14 +89,14 @@ func run() error {
 		}
 	}
 	s.results.Print(os.Stdout, []string{"old", "new"}, []figures.Pair{newToOld})
-	return figures.Verdict(os.Stdout, s.results.Missed(s.bars), strict)
+	return figures.Verdict(os.Stdout, append(s.results.Missed(s.bars), s.results.Exceeded(s.limits)...), strict)
 }
 
 var newToOld = figures.Pair{Subject: "new", Other: "old"}
 
 // run runs a scenario on a new file system.
 func (s *session) run(ctx context.Context, sc scenario, name string) (err error) {
-	if !s.only.MatchString(sc.name) {
+	if !s.only.MatchString(sc.name) || sc.onlyNew && name != "new" {
 		return nil
 	}
 	fmt.Fprintf(os.Stderr, "%s: %s\n", sc.name, name)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime/metrics"
 	"sync"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -21,6 +23,7 @@ type scenario struct {
 	name                  string
 	run                   func(*trial)
 	hardDisk, smallCaches bool
+	onlyNew               bool
 }
 
 var scenarios = []scenario{
@@ -36,6 +39,9 @@ var scenarios = []scenario{
 	{name: "snapshot-deletion", run: snapshotDeletion},
 	{name: "aged", run: aged, smallCaches: true},
 	{name: "aged-hard-disk", run: aged, smallCaches: true, hardDisk: true},
+	{name: "scattered-hard-disk", run: scattered, smallCaches: true, hardDisk: true},
+	{name: "start", run: startAfterACrash, onlyNew: true},
+	{name: "memory", run: memory, onlyNew: true},
 }
 
 func overwrites(t *trial) {
@@ -156,4 +162,70 @@ func aged(t *trial) {
 	t.reads("4 KiB uncached reads, depth 32"+suffix, 0.9, random)
 	t.restart()
 	t.reads("1 MiB uncached reads, depth 1"+suffix, 0.5, load{depth: 1, size: mib, at: sequential(image, t.size, mib), count: t.size / mib})
+}
+
+// scattered writes an image for the first time in random 4 KiB pieces. A copy of a replica reads it as a
+// scrub does, and writes it in large pieces.
+func scattered(t *trial) {
+	large := load{depth: 1, size: mib, at: sequential(image, t.size/2, mib), count: t.size / 2 / mib}
+	t.prepare(func() error {
+		_, err := load{depth: 4, size: block, at: shuffled(image, t.size/2, block), count: t.size / 2 / block}.write(t, false)
+		return cmp.Or(err, t.settle())
+	})
+	t.restart()
+	t.reads("1 MiB uncached reads, depth 1, scattered on a hard disk", 0.5, large)
+	large.at = sequential(image+1, t.size/2, mib)
+	t.writes("1 MiB first writes, depth 1, unsynced, hard disk", 0.5, large, false)
+}
+
+// startAfterACrash ends the store while it has almost the most unsynced data, and a long journal.
+func startAfterACrash(t *trial) {
+	s, ok := t.subject.(newStore)
+	if !ok {
+		return
+	}
+	t.prepare(func() error {
+		err := fill(t, image, t.size/2)
+		_, largeErr := load{depth: 1, size: mib, at: sequential(image+1, t.size/2, mib), count: min(t.size/2/mib, 127)}.write(t, false)
+		_, smallErr := load{depth: 1, size: block, at: shuffled(image, t.size/2, block), count: 8000}.write(t, false)
+		return errors.Join(err, largeErr, smallErr)
+	})
+	s.Abandon()
+	t.dropCaches()
+	before := t.usage()
+	t.open()
+	after := t.usage()
+	t.recordSize("start after a crash: read", after.ReadBytes-before.ReadBytes, 512)
+	t.record("start after a crash: time", "s", after.at.Sub(before.at).Seconds())
+}
+
+// memory writes and reads a tenth of the image and then all of it, with a row in the index for each block.
+func memory(t *trial) {
+	for layer, size := range []uint64{t.size / 10, t.size - t.size/10} {
+		l := load{depth: 8, size: block, at: shuffled(image+ashlar.LayerID(layer), size, block), count: size / block}
+		peak := peakHeap(func() {
+			t.prepare(func() error {
+				_, err := l.write(t, false)
+				_, readErr := l.read(t)
+				return errors.Join(err, readErr)
+			})
+		})
+		t.recordSize("memory, "+[]string{"a tenth of the image", "the whole image"}[layer], peak, 100)
+	}
+}
+
+// peakHeap returns the most memory that a garbage collection has found in use while f ran. It includes
+// Pebble's cache only in a build without cgo.
+func peakHeap(f func()) (bytes int) {
+	done := make(chan struct{})
+	go func() { defer close(done); f() }()
+	for sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}; ; {
+		select {
+		case <-done:
+			return bytes
+		case <-time.After(10 * time.Millisecond):
+			metrics.Read(sample)
+			bytes = max(bytes, int(sample[0].Value.Uint64()))
+		}
+	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -10,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -20,6 +22,9 @@ const (
 	groups    = 8
 	// engineCache is one disk's share of a node's cache for Pebble.
 	engineCache = 32 << 20
+	// A chunkserver copies mergeChunks or about mergeUnit bytes in one step of a merge.
+	mergeChunks = 8
+	mergeUnit   = 4 << 20
 )
 
 // place is an offset in a file or image. Its chunks are assigned to the groups in turn.
@@ -120,8 +125,8 @@ func (s oldStore) merge(g ashlar.PGID, lower, upper ashlar.LayerID) error {
 	m := &chunkstore.Merger{Disk: s.Disk, Group: g, Lower: lower, Upper: upper, Epoch: 1}
 	err := errors.Join(m.Begin(), m.Trim(s.Generation(g, lower), time.Hour), m.Unhide())
 	for from, to := wire.LayerOffset(0), wire.LayerOffset(0); err == nil && from != wire.LayerEnd; from = to {
-		if to, _, err = m.Plan(from, 64, 6<<20); err == nil {
-			err = errors.Join(m.Copy(from, to), m.Release(from, to))
+		if to, _, err = m.Plan(from, mergeChunks, mergeUnit); err == nil {
+			err = errors.Join(m.Copy(from, to), s.SyncLayer(g, lower), m.Release(wire.OffsetIn(from.Chunk(), 0), wire.OffsetIn(to.Chunk(), 0)))
 		}
 	}
 	return cmp.Or(err, m.Relink())
@@ -136,10 +141,22 @@ func (s oldStore) settle() (err error) {
 
 func (s oldStore) close() error { return s.Close() }
 
-type newStore struct{ *store.Store }
+type newStore struct {
+	*store.Store
+	clock *skippingClock
+}
+
+// skippingClock can jump ahead, so that the work which waits for an interval becomes due.
+type skippingClock struct {
+	clock.Clock
+	skipped atomic.Int64
+}
+
+func (c *skippingClock) Now() clock.Time { return c.Clock.Now().Add(time.Duration(c.skipped.Load())) }
 
 func openNew(d disk, create bool) (subject, error) {
-	c := store.Config{FS: d.fs, Dir: d.dir, Engine: d.engine(), Rotational: d.rotational}
+	clk := &skippingClock{Clock: clock.Real}
+	c := store.Config{FS: d.fs, Dir: d.dir, Engine: d.engine(), Rotational: d.rotational, Clock: clk}
 	// The disks are small, but the sizes are those of a real one.
 	c.Sizes = store.Sizes{Journal: 160 << 20, Reserve: 64 << 20, Ballast: 4 << 20, Segment: 256 << 20}
 	if d.smallCaches {
@@ -151,7 +168,7 @@ func openNew(d disk, create bool) (subject, error) {
 		}
 	}
 	s, err := store.Open(c)
-	return newStore{s}, err
+	return newStore{s, clk}, err
 }
 
 func (p place) position() uint64 { return extent.Position(p.chunk(), uint32(p.offset%chunkSize)) }
@@ -194,6 +211,7 @@ func (s newStore) merge(g ashlar.PGID, lower, upper ashlar.LayerID) error {
 
 func (s newStore) settle() error {
 	err := s.Checkpoint()
+	s.clock.skipped.Add(int64(time.Hour))
 	for worked := true; worked && err == nil; {
 		worked, err = s.Step()
 	}

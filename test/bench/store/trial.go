@@ -40,15 +40,23 @@ func (t *trial) useHardDisk() {
 
 // restart empties the caches of the process and of the kernel.
 func (t *trial) restart() {
-	if t.err != nil {
+	if t.err == nil {
+		t.check(t.close())
+		t.dropCaches()
+		t.open()
+	}
+}
+
+func (t *trial) dropCaches() {
+	if t.model != nil {
+		t.model.DropCaches()
 		return
 	}
-	if t.check(t.close()); t.model != nil {
-		t.model.DropCaches()
-	} else {
-		t.check(syscall.Unmount(t.device.Dir, 0))
-		t.check(harness.Exec(context.Background(), "mount", "-o", "noinit_itable", t.device.Path, t.device.Dir))
-	}
+	t.check(syscall.Unmount(t.device.Dir, 0))
+	t.check(harness.Exec(context.Background(), "mount", "-o", "noinit_itable", t.device.Path, t.device.Dir))
+}
+
+func (t *trial) open() {
 	s, err := subjects[t.name](t.disk, false)
 	if t.subject = nil; err == nil {
 		t.subject = s
@@ -90,6 +98,7 @@ func (t *trial) measure(name string, least float64, work func() (outcome, error)
 		t.model.SetInstant(false)
 		defer t.model.SetInstant(true)
 	}
+	fmt.Fprintf(os.Stderr, "  measuring %s\n", name)
 	before := t.usage()
 	o, err := work()
 	after, n := t.usage(), float64(o.requests)
@@ -111,6 +120,14 @@ func (t *trial) measure(name string, least float64, work func() (outcome, error)
 func (t *trial) record(name, unit string, value float64) {
 	fmt.Fprintf(os.Stderr, "  %s: %.2f %s\n", name, value, unit)
 	t.results.Add(t.name, []figures.Figure{{Name: name, Unit: unit, Value: value}})
+}
+
+// recordSize records a figure that has an absolute target.
+func (t *trial) recordSize(name string, bytes, mostMiB int) {
+	t.record(name, "MiB", float64(bytes)/mib)
+	if limit := (figures.Limit{Figure: name, Subject: t.name, Most: float64(mostMiB)}); !slices.Contains(t.limits, limit) {
+		t.limits = append(t.limits, limit)
+	}
 }
 
 // timed limits a load to the session's time.
