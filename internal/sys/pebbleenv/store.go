@@ -23,10 +23,17 @@ const (
 	// baseLevelSize bounds what a compaction of recent batches rewrites.
 	baseLevelSize = 16 << 20
 	filterBits    = 10
+	// hardDiskBlockSize takes far less time to transfer than a seek, and keeps the tables' indexes small enough for the cache.
+	hardDiskBlockSize = 32 << 10
 )
 
 // Engine implements sorted.Engine.
 type Engine struct {
+	*sharedCache
+	blockSize int // 0 for Pebble's default
+}
+
+type sharedCache struct {
 	cacheBytes int64
 
 	mu    sync.Mutex
@@ -36,9 +43,14 @@ type Engine struct {
 
 // NewEngine returns an engine whose stores share a cache of the given size. It allocates nothing until
 // a store is opened.
-func NewEngine(cacheBytes int64) *Engine { return &Engine{cacheBytes: cacheBytes} }
+func NewEngine(cacheBytes int64) *Engine {
+	return &Engine{sharedCache: &sharedCache{cacheBytes: cacheBytes}}
+}
 
-func (e *Engine) acquireCache() *pebble.Cache {
+// ForHardDisk implements sorted.Engine.
+func (e *Engine) ForHardDisk() sorted.Engine { return &Engine{e.sharedCache, hardDiskBlockSize} }
+
+func (e *sharedCache) acquireCache() *pebble.Cache {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.users++; e.users == 1 {
@@ -47,7 +59,7 @@ func (e *Engine) acquireCache() *pebble.Cache {
 	return e.cache
 }
 
-func (e *Engine) releaseCache() {
+func (e *sharedCache) releaseCache() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.users--; e.users == 0 {
@@ -136,6 +148,7 @@ func (s *store) openDatabase(readOnly bool) (*database, error) {
 			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the default ends the process
 		},
 	}
+	o.Levels[0].BlockSize = s.engine.blockSize // the other levels inherit it
 	o.Levels[0].FilterPolicy = bloom.FilterPolicy(filterBits)
 	o.Levels[len(o.Levels)-1].FilterPolicy = pebble.NoFilterPolicy // most lookups succeed there
 	o.Experimental.CompactionScheduler = db.scheduler

@@ -19,6 +19,8 @@ type Engine interface {
 	Open(fsys vfs.FS, dir string) (Store, error)
 	// OpenReadOnly opens a store without changing its directory.
 	OpenReadOnly(fsys vfs.FS, dir string) (Store, error)
+	// ForHardDisk returns an engine with the same cache and format, whose stores spend CPU to save seeks.
+	ForHardDisk() Engine
 }
 
 // Store is an open store. Its methods may be called concurrently.

@@ -49,6 +49,9 @@ func openMasked(engine sorted.Engine, p Place) (sorted.Store, error) {
 	if i < 0 {
 		return nil, errors.New("it has no salt file")
 	}
+	if p.Rotational {
+		engine = engine.ForHardDisk()
+	}
 	return engine.Open(maskedFS{p.FS, names[i]}, p.Dir)
 }
 

@@ -30,7 +30,8 @@ type Place struct {
 	FS  vfs.FS
 	Dir string
 	// Separate says that the directory is on another disk. The store does not wait for space there.
-	Separate bool
+	Separate   bool
+	Rotational bool
 }
 
 // commit identifies the state of a copy. The random IDs tell copies apart that have diverged.

@@ -45,6 +45,9 @@ func (Engine) Open(fsys vfs.FS, dir string) (sorted.Store, error) {
 // OpenReadOnly implements sorted.Engine.
 func (e Engine) OpenReadOnly(fsys vfs.FS, dir string) (sorted.Store, error) { return e.Open(fsys, dir) }
 
+// ForHardDisk implements sorted.Engine.
+func (e Engine) ForHardDisk() sorted.Engine { return e }
+
 func (s *store) load() (rows []row, err error) {
 	f, err := s.fs.Open(s.name)
 	if err != nil {
