@@ -18,6 +18,8 @@ type Release struct {
 
 // Release durably makes extents cold, and frees their blocks (I-18). It changes only those that still have
 // the named version, and gives them no new one. A cold extent moves to the new stripe. Each layer may be named once.
+//
+// A block that zeros have cut stays where it is, because the caller has not read what its checksums cover.
 func (s *Store) Release(id ashlar.PGID, releases []Release) error {
 	named := map[ashlar.LayerID]bool{}
 	for _, r := range releases {
@@ -37,8 +39,10 @@ func (s *Store) Release(id ashlar.PGID, releases []Release) error {
 			if b.Check(err); l == nil {
 				continue
 			}
+			uncut, err := s.uncutBlocks(id, r)
+			b.Check(err)
 			for _, p := range l.Parts {
-				_, err := s.index.Overlaps(p, r.Extents, index.NoLimit, func(run, old extent.List) {
+				_, err := s.index.Overlaps(p, uncut, index.NoLimit, func(run, old extent.List) {
 					if cold := coldParts(old, run, r.Stripe); len(cold) > 0 {
 						b.Replace(p, old, cold.Over(old))
 					}
@@ -48,6 +52,24 @@ func (s *Store) Release(id ashlar.PGID, releases []Release) error {
 		}
 		return s.fail(b.Commit())
 	})
+}
+
+// uncutBlocks returns the extents of a release without the blocks in which a Zero extent starts.
+func (s *Store) uncutBlocks(id ashlar.PGID, r Release) (uncut extent.List, err error) {
+	for _, e := range r.Extents {
+		own, err := s.resolve(nil, s.group(id), r.Layer, e.Start, e.End, 1)
+		if err != nil {
+			return nil, err
+		}
+		from := e.Start
+		for i := range own {
+			if start := own[i].Start; start%extent.BlockSize != 0 {
+				uncut, from = uncut.AppendClipped(extent.List{e}, from, extent.RoundDown(start)), extent.RoundUp(start)
+			}
+		}
+		uncut = uncut.AppendClipped(extent.List{e}, from, e.End)
+	}
+	return uncut, nil
 }
 
 func wholeBlocks(list extent.List) bool {

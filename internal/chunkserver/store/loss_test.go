@@ -9,7 +9,10 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/storetest"
+	"github.com/ashlarfs/ashlar/internal/sys/sorted/sortedtest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
@@ -238,4 +241,27 @@ func TestTheArchiveIsPreferredToAnOutdatedCopy(t *testing.T) {
 	must(t, errors.Join(m.open(storetest.Kill), m.check(0), m.Audit(), m.Close()))
 	// An archive without gaps can still lack its last commits, so the replaced copy is kept.
 	mustKeepAReplacedCopy(t, disk, "index-0.damaged-")
+}
+
+// I-15.
+func TestDeletingALayerThatALostMergeBringsBackKeepsTheSurvivor(t *testing.T) {
+	mem := disk(200 * mib)
+	c := store.Config{FS: mem, Dir: dir, Engine: sortedtest.Engine{}, Manual: true}
+	s := create(t, c)
+	must(t, errors.Join(write(s, 1, 0, block, 1), commit(s, func(t *store.Txn) { t.SetLayer(2, index.Record{Parent: 1}) }), s.Checkpoint()))
+	archive := files(t, mem, "archive")[0]
+	before, err := mem.Stat(archive)
+	must(t, err)
+	mergeAt := before.Size()
+	must(t, errors.Join(commit(s, func(t *store.Txn) { t.Merge(1, 2, 2, extent.Version{Op: 2}) }), s.Settle(), s.Close()))
+	remove(t, mem, "index-0", "index-1")
+	must(t, mem.MakeUnreadable(archive, mergeAt))
+	s, err = store.Open(c)
+	must(t, err)
+	defer s.Abandon()
+	if s.Incomplete() == "" {
+		t.Fatal("the store does not report the loss")
+	}
+	must(t, errors.Join(commit(s, func(t *store.Txn) { t.DeleteLayer(1) }), s.MarkComplete(), s.Settle()))
+	mustRead(t, s, 2, 0, block, 1)
 }

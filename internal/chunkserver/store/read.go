@@ -172,7 +172,7 @@ func (s *Store) Read(id ashlar.PGID, layer ashlar.LayerID, position uint64, dst 
 		if err != nil {
 			return nil, err
 		}
-		if failure != nil && slices.EqualFunc(list, failed, sameBlocks) {
+		if failure != nil && isCurrent(failure, failed, list) {
 			return crcs, cmp.Or(s.Failed(), failure) // closed files are no damage
 		}
 		if failure = s.readExtents(list, position, dst, crcs[first:]); failure == nil {
@@ -182,8 +182,20 @@ func (s *Store) Read(id ashlar.PGID, layer ashlar.LayerID, position uint64, dst 
 	}
 }
 
+// isCurrent reports whether the blocks that have caused a read of some extents to fail are still in a newer list.
+func isCurrent(failure error, failed, list extent.List) bool {
+	damage, ok := errors.AsType[*Damage](failure)
+	if !ok {
+		return slices.EqualFunc(failed, list, sameBlocks)
+	}
+	block := func(l extent.List, at uint64) extent.List {
+		return extent.List(nil).AppendClipped(l, at, at+extent.BlockSize)
+	}
+	return !slices.ContainsFunc(damage.Positions, func(at uint64) bool { return !slices.EqualFunc(block(failed, at), block(list, at), sameBlocks) })
+}
+
 func sameBlocks(a, b extent.Extent) bool {
-	return a.Start == b.Start && a.End == b.End && a.Kind == b.Kind && a.Version == b.Version &&
+	return a.Start == b.Start && a.End == b.End && a.Kind == b.Kind && a.Version == b.Version && a.Stripe == b.Stripe &&
 		a.Segment == b.Segment && a.Offset == b.Offset && a.Ref == b.Ref && slices.Equal(a.Sums, b.Sums)
 }
 

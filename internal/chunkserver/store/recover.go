@@ -58,6 +58,10 @@ func (s *Store) recover(existing []uint64) (err error) {
 	if err := r.replay(r.survey); err != nil {
 		return err
 	}
+	// Each start adds records that only a checkpoint releases.
+	if r.journal.Room() < root.JournalSize/6 && s.space.scarce() {
+		return ashlar.E("recover", ashlar.NoSpace, "", errors.New("the file system has no room for a checkpoint; remove other files from it, or enlarge it"))
+	}
 	if loss := r.loss(); loss != nil {
 		s.log.Error("the disk may have lost durable changes, and must be compared with other replicas", "cause", loss)
 		if err := s.changeRoot(func(root *index.Root) { root.Incomplete = loss.Error() }); err != nil {

@@ -22,10 +22,13 @@ const (
 	freeWaitMax = 10 * time.Second
 	// fullPause is the time between two attempts to write to a full file system.
 	fullPause = time.Second
+	// scarceShare selects the fraction of the reserve that is kept for the checkpoints of deletions.
+	scarceShare = 8
 )
 
 // Claim says how much of a disk's reserve a transaction may use. Whatever its claim, it may overwrite a
-// layer's own blocks while a quarter of the reserve is free.
+// layer's own blocks while a quarter of the reserve is free, and add layers and short ranges of zeros while
+// an eighth is. Deletions, merges, truncations, long discards and values need no space.
 type Claim uint8
 
 const (
@@ -100,7 +103,7 @@ func (p *space) available() uint64 {
 // scarce reports whether the file system is so full that a checkpoint could fail.
 func (p *space) scarce() bool {
 	p.measure()
-	return p.available() < p.reserve/8
+	return p.available() < p.reserve/scarceShare
 }
 
 // spare returns how much the cleaner may write before it frees the old blocks.
@@ -116,13 +119,16 @@ func (s *Store) reserveSpace(t *Txn) (bytes uint64, err error) {
 		bytes += uint64(len(t.ops[i].blocks))
 	}
 	floor := s.space.reserve >> min(t.Claim, Ordered)
-	if bytes == 0 || s.space.take(bytes, floor) {
+	if bytes == 0 {
+		floor = s.space.reserve / scarceShare
+	}
+	if bytes == 0 && !t.onlyAddsRows() || s.space.take(bytes, floor) {
 		return bytes, nil
 	}
 	if overwrites, err := s.onlyOverwrites(t); err != nil {
 		return 0, err
 	} else if overwrites {
-		floor = s.space.reserve >> Ordered
+		floor = min(floor, s.space.reserve>>Ordered)
 	}
 	if s.space.take(bytes, floor) {
 		return bytes, nil
@@ -193,6 +199,19 @@ func (t *stall) set(on bool) bool {
 	}
 	t.on = on
 	return true
+}
+
+// onlyAddsRows reports whether a transaction without blocks adds layers or extents, and removes none to speak of.
+func (t *Txn) onlyAddsRows() (adds bool) {
+	for i := range t.ops {
+		switch o := &t.ops[i]; {
+		case o.kind == opDeleteLayer, o.kind == opMerge, o.extent.Kind == extent.Zero && o.extent.Size() > extent.DataMax:
+			return false
+		case o.kind == opSetLayer, o.kind == opExtent && o.extent.Kind != extent.Erased:
+			adds = true
+		}
+	}
+	return adds
 }
 
 // onlyOverwrites reports whether all blocks of a transaction replace blocks of the same layer on this disk.

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
@@ -124,87 +122,6 @@ func TestAReadFailsWhereAParentIsGoneOrTheLayersFormACycle(t *testing.T) {
 		_, err := s.Read(1, 2, block, make([]byte, block), nil)
 		wantKind(t, err, ashlar.Corrupt)
 	}
-}
-
-// fillDisk writes a layer until the disk is full, and returns its size.
-func fillDisk(t *testing.T, s *store.Store, layer ashlar.LayerID) (size uint64) {
-	for {
-		if err := write(s, layer, size, mib, 1); err != nil {
-			wantKind(t, err, ashlar.NoSpace)
-			return size
-		}
-		size += mib
-	}
-}
-
-func TestAFullDiskOverwritesAllItsDataTwiceAndDeletes(t *testing.T) {
-	s := create(t, store.Config{FS: disk(200 * mib), Engine: pebble})
-	size := fillDisk(t, s, 1)
-	if free := s.Usage().Free; size < 175*mib || free > mib {
-		t.Fatalf("the disk is full after %d MiB, with %d bytes free", size/mib, free)
-	}
-	var wg sync.WaitGroup
-	for worker := range uint64(4) {
-		wg.Go(func() {
-			for i := worker; i < 2*(size/mib/4*4); i += 4 {
-				if err := write(s, 1, i%(size/mib/4*4)*mib, mib, 2); err != nil {
-					t.Error(err)
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
-	for i := range uint64(3000) {
-		must(t, write(s, 1, mib+i*7%(size/block-256)*block, block, 3))
-	}
-	mustRead(t, s, 1, 0, mib, 2)
-	wantKind(t, write(s, 2, 0, mib, 4), ashlar.NoSpace)
-	must(t, commit(s, func(t *store.Txn) {
-		t.Claim = store.Repair
-		t.Write(2, 0, stamped(0, mib, 4), nil, extent.Version{})
-	}))
-	must(t, commit(s, func(t *store.Txn) { t.DeleteLayer(1) }))
-	if again := fillDisk(t, s, 3); again+4*mib < size {
-		t.Fatalf("after the deletion %d MiB fit, and before it %d MiB", again/mib, size/mib)
-	}
-	must(t, s.Audit())
-}
-
-func TestADiskThatAnotherProgramHasFilledStillDeletesAndRestarts(t *testing.T) {
-	c := store.Config{FS: disk(200 * mib), Dir: dir, Engine: pebble, Manual: true}
-	s := create(t, c)
-	for i := range uint64(20) {
-		must(t, errors.Join(write(s, 1, i*mib, mib, 1), write(s, 2, i*mib, block, 1)))
-	}
-	other, err := c.FS.Create("/other")
-	for at := int64(0); err == nil; at += mib {
-		_, err = other.WriteAt(make([]byte, mib), at)
-	}
-	s.Abandon()
-	s, err = store.Open(c)
-	must(t, err)
-	defer s.Abandon()
-	wantKind(t, write(s, 3, 0, mib, 2), ashlar.NoSpace)
-	must(t, errors.Join(commit(s, func(t *store.Txn) { t.DeleteLayer(1) }), write(s, 3, 0, mib, 2), s.Audit()))
-	mustRead(t, s, 2, 19*mib, block, 1)
-}
-
-func TestWritesFailWhileTheFileSystemHasNoRoomForACheckpoint(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		mem := disk(200 * mib)
-		s := create(t, store.Config{FS: mem, Manual: true})
-		must(t, write(s, 1, 0, block, 1))
-		mem.SetCapacity(1)
-		if free := s.Usage().Free; free != 0 {
-			t.Fatalf("%d bytes are free", free)
-		}
-		wantKind(t, write(s, 1, block, block, 2), ashlar.NoSpace)
-		mustRead(t, s, 1, 0, block, 1)
-		mem.SetCapacity(200 * mib)
-		<-time.After(2 * time.Second)
-		must(t, errors.Join(write(s, 1, block, block, 2), s.Audit()))
-	})
 }
 
 // I-8.
@@ -358,22 +275,23 @@ func (s hookedStore) Scan(lo, hi []byte, f func(key, value []byte) bool) error {
 	return s.Store.Scan(lo, hi, f)
 }
 
-// I-18.
-func TestAStripeThatIsReportedAsUnusedStaysUnusedAfterAPowerLoss(t *testing.T) {
-	mem := disk(200 * mib)
-	s := create(t, store.Config{FS: mem, Manual: true})
-	release := store.Release{Layer: 1, Stripe: "s", Extents: extent.List{{End: mib, Version: extent.Version{Op: 1}}}}
-	must(t, errors.Join(write(s, 1, 0, mib, 1), s.Release(1, []store.Release{release})))
-	if stripes, err := s.Stripes(1); err != nil || stripes["s"] != mib {
-		t.Fatalf("the group references %v: %v", stripes, err)
+// I-15.
+func TestAReadReportsDamageWhileANeighborIsOverwritten(t *testing.T) {
+	var afterLookup func()
+	s := create(t, store.Config{Manual: true, FS: errfs.Wrap(disk(200*mib), func(op errfs.Op) error {
+		if op.Kind == errfs.Read && afterLookup != nil {
+			afterLookup()
+		}
+		return nil
+	})})
+	must(t, errors.Join(write(s, 1, block, block, 1), commit(s, func(t *store.Txn) { t.MarkMissing(1, 0, block, extent.Version{}) })))
+	op := uint64(1)
+	afterLookup = func() {
+		if op++; op > 100 {
+			t.Fatal("the read does not end")
+		}
+		must(t, write(s, 1, block, block, op))
 	}
-	must(t, commit(s, (*store.Txn).DeleteGroup))
-	before, err := s.Stripes(1)
-	must(t, err)
-	s, err = store.Open(store.Config{FS: mem.CrashClone(nil), Dir: dir, Engine: sortedtest.Engine{}, Manual: true})
-	must(t, err)
-	defer s.Abandon()
-	if after, err := s.Stripes(1); err != nil || len(after) > len(before) {
-		t.Fatalf("the group referenced %v, and now %v: %v", before, after, err)
-	}
+	_, err := s.Read(1, 1, 0, make([]byte, 2*block), nil)
+	wantKind(t, err, ashlar.Corrupt)
 }

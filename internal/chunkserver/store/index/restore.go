@@ -7,7 +7,9 @@ import (
 	"io/fs"
 	"math"
 	"path"
+	"slices"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/coding"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted"
@@ -143,10 +145,19 @@ type recount struct {
 	*Edit
 	to sorted.Store
 
+	owners      map[Part]owner
+	ownersGroup uint64
+
 	part   Part
 	counts Counts
 	last   extent.Extent
 	fixes  []sorted.Op
+}
+
+// owner is a layer that names a part.
+type owner struct {
+	key LayerKey
+	*Layer
 }
 
 func (r *recount) run() error {
@@ -187,6 +198,10 @@ func (r *recount) visit(key, value []byte) {
 		r.group(group).Changes += uint64(len(changes))
 	case content == contentStripes, content == contentLayers && len(key) == partKeySize:
 		r.fixes = append(r.fixes, sorted.Op{Key: key, Delete: true})
+	case content == contentLayers && len(key) == layerKeySize:
+		l := owner{LayerKey{group, ashlar.LayerID(be.Uint64(key[groupKeySize+1:]))}, new(Layer)}
+		r.check(decode(key, value, l.Layer))
+		r.claimParts(l)
 	case content == contentLayers && len(key) == extentKeySize:
 		if !bytes.HasPrefix(key, r.part.key()) {
 			r.finishPart()
@@ -204,6 +219,26 @@ func (r *recount) visit(key, value []byte) {
 			r.fixes = append(r.fixes, sorted.Op{Key: key, Value: e.Append(nil)})
 		}
 		r.add(group, e)
+	}
+}
+
+// claimParts gives each part to one layer. If a merge is lost, the layer that it deleted still names parts of
+// the survivor, whose version is later. Deleting that layer again would delete the survivor's extents.
+func (r *recount) claimParts(l owner) {
+	if r.owners == nil || r.ownersGroup != l.key.Group {
+		r.owners, r.ownersGroup = map[Part]owner{}, l.key.Group
+	}
+	for _, p := range slices.Clone(l.Parts) {
+		loser, shared := r.owners[p]
+		if shared && loser.Version.Compare(l.Version) > 0 {
+			loser = l
+		} else {
+			r.owners[p] = l
+		}
+		if shared {
+			loser.Parts, loser.Target = slices.DeleteFunc(loser.Parts, func(q Part) bool { return q == p }), 0
+			r.fixes = append(r.fixes, sorted.Op{Key: loser.key.key(), Value: loser.append(nil), Delete: len(loser.Parts) == 0})
+		}
 	}
 }
 

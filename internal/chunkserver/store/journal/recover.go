@@ -90,6 +90,9 @@ func (r *Recovery) end() uint64 {
 	return r.last.end()
 }
 
+// Room returns the bytes of the ring that the replayed records leave.
+func (r *Recovery) Room() uint64 { return r.Size - min(r.Size, roundUp(r.end())-roundDown(r.start)) }
+
 // Found reports whether Replay has found the record at the start.
 func (r *Recovery) Found() bool { return r.found }
 

@@ -49,10 +49,11 @@ type Files struct {
 	// lastRead lets most reads avoid the lock. A file in it may have been closed, and its reads then fail.
 	lastRead [idleFilesMax]atomic.Pointer[file]
 
-	mu     sync.Mutex
-	open   map[uint64]*file
-	idle   list.List // of *file, least recently used first
-	closed bool
+	mu       sync.Mutex
+	open     map[uint64]*file
+	idle     list.List // of *file, least recently used first
+	closed   bool
+	removals uint64
 }
 
 // file is an open segment.
@@ -114,7 +115,8 @@ func (s *Files) create() (uint64, error) {
 func (s *Files) acquire(number uint64) (*file, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open[number] == nil {
+	for s.open[number] == nil {
+		removals := s.removals
 		s.mu.Unlock()
 		opened, err := s.fs.Open(s.name(number))
 		s.mu.Lock()
@@ -124,18 +126,22 @@ func (s *Files) acquire(number uint64) (*file, error) {
 		case s.closed:
 			opened.Close()
 			return nil, fs.ErrClosed
-		case s.open[number] != nil:
+		case s.open[number] != nil || s.removals != removals:
 			opened.Close()
 		default:
 			s.open[number] = &file{File: opened, number: number}
 		}
 	}
-	f := s.open[number]
+	return s.hold(s.open[number]), nil
+}
+
+// hold keeps a file open until release. s.mu must be held.
+func (s *Files) hold(f *file) *file {
 	if f.users++; f.idle != nil {
 		s.idle.Remove(f.idle)
 		f.idle = nil
 	}
-	return f, nil
+	return f
 }
 
 func (s *Files) release(f *file, written bool) {
@@ -292,15 +298,19 @@ func (s *Files) Punch(number uint64, ranges []Range) error {
 
 // Remove durably removes a segment.
 func (s *Files) Remove(number uint64) error {
-	// An open file would keep its space.
-	_ = s.use(number, false, func(f *file) error {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		f.removed = true
-		return nil
-	})
 	if err := s.fs.Remove(s.name(number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+	// An open file would keep its space.
+	s.mu.Lock()
+	s.removals++
+	f := s.open[number]
+	if f != nil {
+		s.hold(f).removed = true
+	}
+	s.mu.Unlock()
+	if f != nil {
+		s.release(f, false)
 	}
 	return s.fs.SyncDir(s.dir)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/storetest"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted/sortedtest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -108,5 +109,22 @@ func TestAReadDuringTheEndOfAStoreLeavesNoFileOpen(t *testing.T) {
 	beforeOpen = s.Abandon
 	_, err = s.Read(1, 1, 0, make([]byte, block), nil)
 	wantKind(t, err, ashlar.IO)
+	fsys.mustHaveNoOpenFile(t)
+}
+
+func TestAReadDuringTheRemovalOfASegmentLeavesItClosed(t *testing.T) {
+	var beforeRemove func()
+	fsys := &trackingFS{FS: errfs.Wrap(vfs.NewMem(), func(op errfs.Op) error {
+		if op.Kind == errfs.Remove {
+			beforeRemove()
+		}
+		return nil
+	})}
+	segments, _, err := segment.Open(fsys, dir, 0)
+	must(t, err)
+	number, _, err := segments.NewWriter(mib, mib).Allocate(block)
+	must(t, err)
+	beforeRemove = func() { segments.Read(number, make([]byte, block), 0) }
+	must(t, segments.Remove(number))
 	fsys.mustHaveNoOpenFile(t)
 }
