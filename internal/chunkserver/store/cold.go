@@ -23,8 +23,8 @@ type Release struct {
 func (s *Store) Release(id ashlar.PGID, releases []Release) error {
 	named := map[ashlar.LayerID]bool{}
 	for _, r := range releases {
-		if named[r.Layer] || !wholeBlocks(r.Extents) {
-			return ashlar.E("release blocks of", ashlar.Invalid, s.dir, fmt.Errorf("layer %d is named twice, or its extents are not whole blocks in ascending order", r.Layer))
+		if named[r.Layer] || r.Stripe == "" || !wholeBlocks(r.Extents) {
+			return ashlar.E("release blocks of", ashlar.Invalid, s.dir, fmt.Errorf("layer %d is named twice or without a stripe, or its extents are not whole blocks in ascending order", r.Layer))
 		}
 		named[r.Layer] = true
 	}

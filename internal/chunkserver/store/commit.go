@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -13,6 +14,8 @@ import (
 
 // rowsPerLookup is the number of adjacent rows that cost a checkpoint as much as one lookup.
 const rowsPerLookup = 8
+
+var errCommitted = errors.New("a transaction can be committed only once")
 
 var recordBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
@@ -49,6 +52,7 @@ func (s *Store) Commit(t *Txn) error {
 	if t.err != nil {
 		return invalid(t.err)
 	}
+	t.err = errCommitted // even a failed attempt can leave addresses in it
 	reserved, err := s.reserveSpace(t)
 	if err != nil {
 		return err

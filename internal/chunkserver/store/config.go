@@ -2,11 +2,14 @@ package store
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"path"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/journal"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted"
@@ -58,6 +61,9 @@ type Sizes struct {
 }
 
 func (c Config) withDefaults() (Config, error) {
+	if c.FS == nil || c.Engine == nil || min(c.Sizes.Cache, c.Sizes.Cost, c.Sizes.Writers, c.Sizes.Pieces) < 0 || c.Sizes.Inline > journal.RecordMax/2 {
+		return c, ashlar.E("configure", ashlar.Invalid, c.Dir, errors.New("FS or Engine is nil, a size is negative, or Inline exceeds half of the largest record"))
+	}
 	u, err := c.FS.Usage(c.Dir)
 	c.total = u.Total
 	share := func(divisor, least, most uint64) uint64 {

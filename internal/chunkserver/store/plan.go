@@ -141,8 +141,11 @@ func (p *plan) merge(lowerID, upperID, survivor ashlar.LayerID, v extent.Version
 	if err := errors.Join(lowerErr, upperErr); err != nil {
 		return err
 	}
-	if upper.Parent != lowerID || survivor != lowerID && survivor != upperID {
-		return invalid(fmt.Errorf("cannot merge layers %d and %d into %d: the upper one lies on layer %d", lowerID, upperID, survivor, upper.Parent))
+	switch {
+	case upper.Parent != lowerID:
+		return invalid(fmt.Errorf("cannot merge layers %d and %d: the upper one lies on layer %d", lowerID, upperID, upper.Parent))
+	case survivor != lowerID && survivor != upperID:
+		return invalid(fmt.Errorf("cannot merge layers %d and %d into layer %d: the survivor must be one of them", lowerID, upperID, survivor))
 	}
 	lowerRows, lowerErr := p.s.rows(lower.Parts[lower.Target])
 	upperRows, upperErr := p.s.rows(upper.Parts[upper.Target])

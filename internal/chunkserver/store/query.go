@@ -82,7 +82,7 @@ func (s *Store) Layers(id ashlar.PGID, from ashlar.LayerID, limit int) ([]ashlar
 		}
 	}
 	maps.DeleteFunc(exists, func(_ ashlar.LayerID, exists bool) bool { return !exists })
-	return slices.Sorted(maps.Keys(exists))[:min(limit, len(exists))], nil
+	return slices.Sorted(maps.Keys(exists))[:min(max(limit, 0), len(exists))], nil
 }
 
 // Changes returns the chunks and layer records of a group that have changed after a mark, with their last

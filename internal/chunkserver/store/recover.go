@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"syscall"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
@@ -60,7 +61,7 @@ func (s *Store) recover(existing []uint64) (err error) {
 	}
 	// Each start adds records that only a checkpoint releases.
 	if r.journal.Room() < root.JournalSize/6 && s.space.scarce() {
-		return ashlar.E("recover", ashlar.NoSpace, "", errors.New("the file system has no room for a checkpoint; remove other files from it, or enlarge it"))
+		return fmt.Errorf("the journal needs a checkpoint: %w", syscall.ENOSPC)
 	}
 	if loss := r.loss(); loss != nil {
 		s.log.Error("the disk may have lost durable changes, and must be compared with other replicas", "cause", loss)

@@ -42,6 +42,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -63,6 +64,10 @@ const (
 	ballastName  = "ballast"
 	lockName     = "store.lock"
 )
+
+func isStoreFile(name string) bool {
+	return name == journalName || name == segmentsName || name == archiveName || strings.HasPrefix(name, "index-")
+}
 
 // Store is an open store. Its methods may be called concurrently.
 type Store struct {
@@ -164,6 +169,9 @@ func open(c Config) (*Store, error) {
 	}
 	if err := s.load(c); err != nil {
 		s.release()
+		if vfs.Judge(err) == vfs.Full {
+			return nil, ashlar.E("open the store in", ashlar.NoSpace, c.Dir, fmt.Errorf("%w; remove other files from the file system, or enlarge it", err))
+		}
 		return nil, fmt.Errorf("open the store in %s: %w", c.Dir, err)
 	}
 	s.disk.Retry = func(write func() error) error { return s.retryWhileFull(ctx, write) }
@@ -176,7 +184,12 @@ func open(c Config) (*Store, error) {
 }
 
 func (s *Store) load(c Config) (err error) {
-	if s.lock, err = s.fs.Lock(path.Join(s.dir, lockName)); err != nil {
+	if names, err := s.fs.List(s.dir); err == nil && !slices.ContainsFunc(names, isStoreFile) {
+		return fmt.Errorf("%w: the directory has no store; check that its disk is mounted", ashlar.NotExist)
+	}
+	if s.lock, err = s.fs.Lock(path.Join(s.dir, lockName)); vfs.Taken(err) {
+		return fmt.Errorf("%w: the store is already open", ashlar.Busy)
+	} else if err != nil {
 		return err
 	}
 	if s.index, err = index.Open(c.index()); err != nil {

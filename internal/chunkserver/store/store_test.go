@@ -295,3 +295,19 @@ func TestAReadReportsDamageWhileANeighborIsOverwritten(t *testing.T) {
 	_, err := s.Read(1, 1, 0, make([]byte, 2*block), nil)
 	wantKind(t, err, ashlar.Corrupt)
 }
+
+func TestMisuseGetsAnErrorOfItsOwnKind(t *testing.T) {
+	c := store.Config{FS: disk(200 * mib), Dir: dir, Engine: sortedtest.Engine{}, Manual: true}
+	s := create(t, c)
+	txn := &store.Txn{Group: 1}
+	txn.Write(1, 0, stamped(0, mib, 1), nil, extent.Version{})
+	must(t, errors.Join(s.Commit(txn), vfs.MakeDir(c.FS, "/empty")))
+	wantKind(t, s.Commit(txn), ashlar.Invalid)
+	_, err := store.Open(c)
+	wantKind(t, err, ashlar.Busy)
+	c.Dir = "/empty"
+	_, err = store.Open(c)
+	wantKind(t, err, ashlar.NotExist)
+	c.Sizes.Writers = -1
+	wantKind(t, store.Create(c), ashlar.Invalid)
+}

@@ -90,7 +90,7 @@ func withinChunk(start, end uint64) bool {
 // truncation ends at extent.Endless.
 func (t *Txn) Zero(layer ashlar.LayerID, start, end uint64, v extent.Version) {
 	if start >= end || end > extent.Endless || end%extent.BlockSize != 0 {
-		t.fail(fmt.Errorf("cannot zero [%d, %d): the range must end at a block boundary", start, end))
+		t.fail(fmt.Errorf("cannot zero [%d, %d): the range must not be empty, and must end at a block boundary", start, end))
 		return
 	}
 	t.ops = append(t.ops, op{layer: layer, extent: extent.Extent{Start: start, End: end, Version: v, Kind: extent.Zero}})
@@ -120,13 +120,15 @@ func (t *Txn) SetLayer(layer ashlar.LayerID, r index.Record) {
 	t.ops = append(t.ops, op{kind: opSetLayer, layer: layer, record: r})
 }
 
-// DeleteLayer deletes a layer, if it exists. Its children then fail to read what they have inherited.
+// DeleteLayer deletes a layer, if it exists. Its children then fail to read what they have inherited, so
+// the caller must not use its ID again.
 func (t *Txn) DeleteLayer(layer ashlar.LayerID) {
 	t.ops = append(t.ops, op{kind: opDeleteLayer, layer: layer})
 }
 
 // Merge joins a layer and its parent. The survivor is one of the two. It keeps its attributes, reads what
-// upper has read, and lies on the parent of lower. The other layer is deleted.
+// upper has read, and lies on the parent of lower. The other layer is deleted, and the caller must give
+// its children a new parent.
 func (t *Txn) Merge(lower, upper, survivor ashlar.LayerID, v extent.Version) {
 	t.ops = append(t.ops, op{kind: opMerge, layer: upper, lower: lower, survivor: survivor, record: index.Record{Version: v}})
 }
