@@ -22,13 +22,11 @@ const (
 	freeWaitMax = 10 * time.Second
 	// fullPause is the time between two attempts to write to a full file system.
 	fullPause = time.Second
-	// scarceShare selects the fraction of the reserve that is kept for the checkpoints of deletions.
-	scarceShare = 8
 )
 
 // Claim says how much of a disk's reserve a transaction may use. Whatever its claim, it may overwrite a
-// layer's own blocks while a quarter of the reserve is free, and add layers and short ranges of zeros while
-// an eighth is. Deletions, merges, truncations, long discards and values need no space.
+// layer's own blocks, also with zeros, while a quarter of the reserve is free. Layer records and other short
+// extents count as data. Deletions, merges, truncations, long discards and values need no space.
 type Claim uint8
 
 const (
@@ -103,7 +101,7 @@ func (p *space) available() uint64 {
 // scarce reports whether the file system is so full that a checkpoint could fail.
 func (p *space) scarce() bool {
 	p.measure()
-	return p.available() < p.reserve/scarceShare
+	return p.available() < p.reserve/8
 }
 
 // spare returns how much the cleaner may write before it frees the old blocks.
@@ -119,16 +117,13 @@ func (s *Store) reserveSpace(t *Txn) (bytes uint64, err error) {
 		bytes += uint64(len(t.ops[i].blocks))
 	}
 	floor := s.space.reserve >> min(t.Claim, Ordered)
-	if bytes == 0 {
-		floor = s.space.reserve / scarceShare
-	}
 	if bytes == 0 && !t.onlyAddsRows() || s.space.take(bytes, floor) {
 		return bytes, nil
 	}
-	if overwrites, err := s.onlyOverwrites(t); err != nil {
+	if overwrites, err := s.onlyOverwrites(t, bytes > 0); err != nil {
 		return 0, err
 	} else if overwrites {
-		floor = min(floor, s.space.reserve>>Ordered)
+		floor = s.space.reserve >> Ordered
 	}
 	if s.space.take(bytes, floor) {
 		return bytes, nil
@@ -215,10 +210,14 @@ func (t *Txn) onlyAddsRows() (adds bool) {
 }
 
 // onlyOverwrites reports whether all blocks of a transaction replace blocks of the same layer on this disk.
-func (s *Store) onlyOverwrites(t *Txn) (bool, error) {
+// A transaction without blocks must do that with all its extents, and set no layer.
+func (s *Store) onlyOverwrites(t *Txn, hasBlocks bool) (bool, error) {
 	for i := range t.ops {
 		o := &t.ops[i]
-		if len(o.blocks) == 0 {
+		if !hasBlocks && o.kind == opSetLayer {
+			return false, nil
+		}
+		if o.kind != opExtent || hasBlocks && len(o.blocks) == 0 {
 			continue
 		}
 		old, err := s.resolve(nil, s.group(t.Group), o.layer, o.extent.Start, o.extent.End, 1)

@@ -113,7 +113,8 @@ func TestRestartsOnAFullFileSystemLeaveRoomInTheJournal(t *testing.T) {
 }
 
 func TestEmptyLayersCannotTakeTheSpaceThatADeletionNeeds(t *testing.T) {
-	s := create(t, store.Config{FS: disk(64 * mib), Engine: pebble, Manual: true, Sizes: store.Sizes{Cost: 16}})
+	mem := disk(64 * mib)
+	s := create(t, store.Config{FS: mem, Engine: pebble, Manual: true, Sizes: store.Sizes{Cost: 16}})
 	fillDisk(t, s, 1)
 	random, attributes := rand.NewChaCha8([32]byte{}), make([]byte, 512)
 	var err error
@@ -122,5 +123,9 @@ func TestEmptyLayersCannotTakeTheSpaceThatADeletionNeeds(t *testing.T) {
 		err = commit(s, func(t *store.Txn) { t.SetLayer(layer, index.Record{Attributes: string(attributes)}) })
 	}
 	wantKind(t, err, ashlar.NoSpace)
+	if u, _ := mem.Usage(dir); u.Free < s.Usage().Reserve/2 {
+		t.Fatalf("only %d bytes are left for the compactions of the index", u.Free)
+	}
+	must(t, commit(s, func(t *store.Txn) { t.Zero(1, 0, block, extent.Version{}) }))
 	must(t, errors.Join(commit(s, func(t *store.Txn) { t.DeleteLayer(1) }), write(s, 2, 0, mib, 2)))
 }
