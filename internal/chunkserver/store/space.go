@@ -196,7 +196,8 @@ func (t *stall) set(on bool) bool {
 	return true
 }
 
-// onlyAddsRows reports whether a transaction without blocks adds layers or extents, and removes none to speak of.
+// onlyAddsRows reports whether a transaction without blocks sets layers or adds extents, and has no
+// deletion, merge or long range of zeros.
 func (t *Txn) onlyAddsRows() (adds bool) {
 	for i := range t.ops {
 		switch o := &t.ops[i]; {

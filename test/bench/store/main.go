@@ -1,4 +1,4 @@
-// Command store compares the chunk store of package store with that of package chunkstore, on one disk. It needs root.
+// Command store compares the packages store and chunkstore on one disk. It needs root.
 //
 // Each figure includes the work that a store has put off, such as its checkpoints.
 package main

@@ -7,7 +7,7 @@ import (
 )
 
 // Group runs one flush at a time, and tracks the offset up to which a file is durable. With a plain
-// mutex, callers that a flush has covered would queue behind the one that starts the next flush.
+// mutex, a caller whose data is already durable could wait for the next flush too.
 type Group struct {
 	durable atomic.Uint64
 
