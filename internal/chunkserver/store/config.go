@@ -92,7 +92,7 @@ func (c Config) withDefaults() (Config, error) {
 func (c Config) index() index.Config {
 	return index.Config{
 		Engine: c.Engine, CacheBytes: c.Sizes.Cache / 2, Logger: c.Logger,
-		Archive: index.Place{FS: c.FS, Dir: path.Join(c.Dir, archiveName)}, ArchiveSlack: c.Sizes.Journal / 4,
+		Archive: index.Place{FS: c.FS, Dir: path.Join(c.Dir, archiveName)}, ArchiveSlack: c.Sizes.Journal / 4, ArchiveLeaves: c.Sizes.Reserve / scarceShare,
 		Places: [2]index.Place{
 			{FS: c.FS, Dir: path.Join(cmp.Or(c.IndexDir, c.Dir), "index-0"), Separate: c.IndexDir != "", Rotational: c.Rotational && c.IndexDir == ""},
 			{FS: c.FS, Dir: path.Join(c.Dir, "index-1"), Rotational: c.Rotational},

@@ -22,6 +22,8 @@ const (
 	freeWaitMax = 10 * time.Second
 	// fullPause is the time between two attempts to write to a full file system.
 	fullPause = time.Second
+	// scarceShare selects the fraction of the reserve that only checkpoints and compactions may use.
+	scarceShare = 8
 )
 
 // Claim says how much of a disk's reserve a transaction may use. Whatever its claim, it may overwrite a
@@ -101,7 +103,7 @@ func (p *space) available() uint64 {
 // scarce reports whether the file system is so full that a checkpoint could fail.
 func (p *space) scarce() bool {
 	p.measure()
-	return p.available() < p.reserve/8
+	return p.available() < p.reserve/scarceShare
 }
 
 // spare returns how much the cleaner may write before it frees the old blocks.

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strconv"
+	"syscall"
 
 	"github.com/klauspost/compress/snappy"
 	"github.com/zeebo/xxh3"
@@ -31,7 +32,11 @@ const (
 //
 // Each file of it begins a dump, which repeats all rows beside the commits. When that is complete, the
 // older files are removed. The archive is only written, until a crash or a failure needs it.
-type archive struct{ Place }
+type archive struct {
+	Place
+	// leave is the free space that the archive leaves for the copies, in bytes.
+	leave uint64
+}
 
 // archiveState says where the archive continues. It is part of each commit.
 type archiveState struct {
@@ -104,6 +109,9 @@ func (a archive) append(c *commit, ops []sorted.Op) error {
 	at.setEnd(len(b))
 	b = append(b, make([]byte, int(at.end-at.start)-len(b))...)
 
+	if u, err := a.FS.Usage(path.Dir(a.Dir)); err == nil && u.Free < a.leave+uint64(len(b)) {
+		return fmt.Errorf("the index needs the last %d bytes of the file system: %w", u.Free, syscall.ENOSPC)
+	}
 	open := a.FS.Open
 	if at.start == 0 {
 		if err := vfs.MakeDir(a.FS, a.Dir); err != nil {

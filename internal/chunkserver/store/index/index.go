@@ -27,6 +27,8 @@ type Config struct {
 	Archive Place
 	// ArchiveSlack is how far the archive may grow before it is compacted, besides half of its size.
 	ArchiveSlack uint64
+	// ArchiveLeaves is the free space below which the archive is removed, so that commits can go on.
+	ArchiveLeaves uint64
 	// CacheBytes bounds the decoded rows in memory.
 	CacheBytes int
 	Logger     *slog.Logger
@@ -49,7 +51,7 @@ type moves struct {
 
 func newIndex(c Config) *Index {
 	x := &Index{cache: newCache(c.CacheBytes)}
-	x.rows.engine, x.rows.log, x.rows.archive, x.rows.archiveSlack = c.Engine, c.Logger, archive{c.Archive}, c.ArchiveSlack
+	x.rows.engine, x.rows.log, x.rows.archive, x.rows.archiveSlack = c.Engine, c.Logger, archive{c.Archive, c.ArchiveLeaves}, c.ArchiveSlack
 	for i, place := range c.Places {
 		x.rows.copies[i].Place = place
 	}

@@ -45,7 +45,9 @@ func (m *mirror) archiveCommit(c *commit, ops []sorted.Op) error {
 		err = m.archive.removeBefore(at.file)
 	}
 	if err != nil {
-		m.log.Warn("cannot write the archive of the index; it is removed, and the next commit rebuilds it", "dir", m.archive.Dir, "error", err)
+		if m.commit.archive.file != 0 {
+			m.log.Warn("cannot write the archive of the index; it is removed, and later commits rebuild it", "dir", m.archive.Dir, "error", err)
+		}
 		*at = archiveState{}
 		_ = m.archive.removeBefore(math.MaxUint64) // a restore notices the gap in any case
 	}
