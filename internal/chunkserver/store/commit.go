@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -74,12 +75,10 @@ func (s *Store) Commit(t *Txn) error {
 }
 
 func (s *Store) commit(t *Txn) error {
-	if t.Time == 0 {
-		t.Time = uint32(s.clock.Wall() / int64(time.Second))
-	}
+	now := uint32(s.clock.Wall() / int64(time.Second))
 	for i := range t.ops {
 		o := &t.ops[i]
-		if o.extent.Time = t.Time; uint64(len(o.blocks)) > s.sizes.Inline {
+		if o.extent.Time = cmp.Or(o.extent.Time, now); uint64(len(o.blocks)) > s.sizes.Inline {
 			if err := s.writeFrame(o); err != nil {
 				return err
 			}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"path"
 
 	"github.com/ashlarfs/ashlar"
@@ -16,6 +17,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
+// MemorySize is the size of Config.Memory, in bytes.
+const MemorySize = 8
+
 // Config says where a store is, and how it works.
 type Config struct {
 	FS vfs.FS
@@ -27,11 +31,15 @@ type Config struct {
 	// Rotational says that the disk is a hard disk.
 	Rotational bool
 	Stripes    StripeReader // nil makes the reads of cold blocks fail
-	Sizes      Sizes
+	// Memory is MemorySize bytes that outlive the process but not the machine, and are zeros at first. Without it,
+	// the end of the process counts as a power loss for Life.
+	Memory []byte
+	Sizes  Sizes
 	// Manual starts no background work, for tests that must be repeatable. They call Step instead.
 	Manual bool
-	Clock  clock.Clock  // nil for the machine's
-	Logger *slog.Logger // nil for none
+	Clock  clock.Clock   // nil for the machine's
+	Random func() uint64 // nil for math/rand
+	Logger *slog.Logger  // nil for none
 
 	total uint64
 }
@@ -61,8 +69,8 @@ type Sizes struct {
 }
 
 func (c Config) withDefaults() (Config, error) {
-	if c.FS == nil || c.Engine == nil || min(c.Sizes.Cache, c.Sizes.Cost, c.Sizes.Writers, c.Sizes.Pieces) < 0 || c.Sizes.Inline > journal.RecordMax/2 {
-		return c, ashlar.E("configure", ashlar.Invalid, c.Dir, errors.New("FS or Engine is nil, a size is negative, or Inline exceeds half of the largest record"))
+	if c.FS == nil || c.Engine == nil || c.Memory != nil && len(c.Memory) < MemorySize || min(c.Sizes.Cache, c.Sizes.Cost, c.Sizes.Writers, c.Sizes.Pieces) < 0 || c.Sizes.Inline > journal.RecordMax/2 {
+		return c, ashlar.E("configure", ashlar.Invalid, c.Dir, errors.New("FS or Engine is nil, Memory is too short, a size is negative, or Inline exceeds half of the largest record"))
 	}
 	u, err := c.FS.Usage(c.Dir)
 	c.total = u.Total
@@ -85,13 +93,16 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Clock == nil {
 		c.Clock = clock.Real
 	}
+	if c.Random == nil {
+		c.Random = rand.Uint64
+	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, err
 }
 
 func (c Config) index() index.Config {
 	return index.Config{
-		Engine: c.Engine, CacheBytes: c.Sizes.Cache / 2, Logger: c.Logger,
+		Engine: c.Engine, CacheBytes: c.Sizes.Cache / 2, Logger: c.Logger, Random: c.Random,
 		Archive: index.Place{FS: c.FS, Dir: path.Join(c.Dir, archiveName)}, ArchiveSlack: c.Sizes.Journal / 4, ArchiveLeaves: c.Sizes.Reserve / scarceShare,
 		Places: [2]index.Place{
 			{FS: c.FS, Dir: path.Join(cmp.Or(c.IndexDir, c.Dir), "index-0"), Separate: c.IndexDir != "", Rotational: c.Rotational && c.IndexDir == ""},

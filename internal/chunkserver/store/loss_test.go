@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/storetest"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted/sortedtest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -264,4 +265,51 @@ func TestDeletingALayerThatALostMergeBringsBackKeepsTheSurvivor(t *testing.T) {
 	}
 	must(t, errors.Join(commit(s, func(t *store.Txn) { t.DeleteLayer(1) }), s.MarkComplete(), s.Settle()))
 	mustRead(t, s, 2, 0, block, 1)
+}
+
+func TestTheLifeRisesOnlyIfUnsyncedTransactionsMayBeGone(t *testing.T) {
+	damage := func(name string, offset func(*store.Store) int64) func(*store.Store, *store.Config) error {
+		return func(s *store.Store, c *store.Config) error {
+			return c.FS.(*vfs.Mem).Overwrite(dir+name, []byte("damaged"), offset(s))
+		}
+	}
+	for name, test := range map[string]struct {
+		event func(*store.Store, *store.Config) error
+		rises bool
+	}{
+		"a kill": {func(*store.Store, *store.Config) error { return nil }, false},
+		"a close and a restart of the machine": {func(s *store.Store, c *store.Config) error {
+			defer clear(c.Memory)
+			return s.Close()
+		}, false},
+		"a power loss": {func(_ *store.Store, c *store.Config) error {
+			clear(c.Memory)
+			return nil
+		}, true},
+		"a power loss of the disk alone": {func(_ *store.Store, c *store.Config) error {
+			c.FS = c.FS.(*vfs.Mem).CrashClone(nil)
+			return nil
+		}, true},
+		"a kill and a damaged frame":  {damage("/segments/000000000001", func(*store.Store) int64 { return segment.DataStart }), true},
+		"a kill and a damaged record": {damage("/journal", func(s *store.Store) int64 { return int64(s.JournalEnd()) - 8 }), true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := store.Config{FS: disk(200 * mib), Dir: dir, Engine: sortedtest.Engine{}, Manual: true, Memory: make([]byte, store.MemorySize)}
+			s := create(t, c)
+			want := s.Life()
+			must(t, write(s, 1, 0, mib, 1))
+			must(t, test.event(s, &c))
+			if test.rises {
+				want++
+			}
+			for range 2 {
+				s.Abandon()
+				var err error
+				if s, err = store.Open(c); err != nil || s.Life() != want {
+					t.Fatalf("the life is %d, expected %d: %v", s.Life(), want, err)
+				}
+			}
+			s.Abandon()
+		})
+	}
 }

@@ -139,7 +139,7 @@ func TestRandomTransactionsAndRestartsEqualTheModel(t *testing.T) {
 			for range 25 {
 				must(t, errors.Join(m.run(1), m.groups[0].CheckRead(m.Store), m.groups[1].CheckRead(m.Store)))
 			}
-			must(t, m.check(0))
+			must(t, errors.Join(m.groups[0].Move(m.Store), m.groups[0].CheckFetch(m.Store), m.check(0)))
 			switch m.rng.IntN(10) {
 			case 0:
 				must(t, errors.Join(m.Close(), m.open(storetest.Kill)))

@@ -98,11 +98,11 @@ func (p *plan) setRecord(id ashlar.LayerID, r index.Record) error {
 		l.Parts = []index.Part{p.newPart(id)}
 	}
 	switch {
-	case r.Parent == id, old != nil && r.Family != 0 && r.Family != old.Family:
-		return invalid(fmt.Errorf("layer %d cannot lie on itself or change its family", id))
+	case r.Parent == id:
+		return invalid(fmt.Errorf("layer %d cannot lie on itself", id))
+	case r.Family != 0:
 	case old != nil:
 		l.Family = old.Family
-	case r.Family != 0:
 	case r.Parent == 0:
 		l.Family = id
 	default:

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"path"
 	"slices"
 	"syscall"
@@ -44,10 +43,10 @@ func (r *recovery) isDropped(group ashlar.PGID, offset uint64) bool {
 }
 
 // recover opens the journal, and fills the active memtable from it. existing has the numbers of the segments.
-func (s *Store) recover(existing []uint64) (err error) {
+func (s *Store) recover(existing []uint64, memory []byte) (err error) {
 	root := s.index.Root()
 	r := &recovery{s: s, synced: map[uint64]uint64{}, dropped: map[ashlar.PGID][]span{}}
-	config := journal.Config{Size: root.JournalSize, Seed: root.JournalSeed}
+	config := journal.Config{Size: root.JournalSize, Seed: root.JournalSeed, LastEnd: memory}
 	if r.journal, err = journal.Recover(s.fs, path.Join(s.dir, journalName), config, root.JournalStart); err != nil {
 		return err
 	}
@@ -70,6 +69,9 @@ func (s *Store) recover(existing []uint64) (err error) {
 		}
 	}
 	start, kept, err := r.checkFrames()
+	if err == nil && (len(start.dropped) > 0 || r.journal.Rewound(root.Clean)) {
+		err = s.changeRoot(func(root *index.Root) { root.Life++ })
+	}
 	if err == nil {
 		err = r.findLeftovers(existing)
 	}
@@ -132,7 +134,7 @@ func (r *recovery) loss() error {
 // It writes them again, because Linux marks pages as clean after a failed sync.
 func (r *recovery) checkFrames() (start started, kept []uint64, err error) {
 	const open = ^uint64(0)
-	start.nonce = rand.Uint64()
+	start.nonce = r.s.random()
 	buf, segments := make([]byte, extent.DataMax), map[uint64]bool{}
 	for _, f := range r.frames {
 		if f.record < r.synced[f.Segment] || r.isDropped(f.group, f.record) {
@@ -224,6 +226,7 @@ func (r *recovery) finish(start started, kept []uint64) error {
 	s.pace.init(s)
 	s.pace.charge(r.cost)
 	s.space.reserved = s.active.journalBytes
+	s.space.measure()
 	return err
 }
 

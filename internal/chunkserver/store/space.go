@@ -56,6 +56,9 @@ type space struct {
 	reserved uint64 // for blocks that are not yet in a segment
 }
 
+// floor returns the free space that a claim must leave.
+func (p *space) floor(c Claim) uint64 { return p.reserve >> min(c, Ordered) }
+
 // measure asks the file system. The estimate stays if that fails, because the next write reports the cause.
 func (p *space) measure() {
 	p.mu.Lock()
@@ -118,30 +121,43 @@ func (s *Store) reserveSpace(t *Txn) (bytes uint64, err error) {
 	for i := range t.ops {
 		bytes += uint64(len(t.ops[i].blocks))
 	}
-	floor := s.space.reserve >> min(t.Claim, Ordered)
+	floor := s.space.floor(t.Claim)
 	if bytes == 0 && !t.onlyAddsRows() || s.space.take(bytes, floor) {
 		return bytes, nil
 	}
 	if overwrites, err := s.onlyOverwrites(t, bytes > 0); err != nil {
 		return 0, err
 	} else if overwrites {
-		floor = s.space.reserve >> Ordered
+		floor = s.space.floor(Ordered)
 	}
+	return bytes, s.takeSpace(bytes, floor)
+}
+
+// takeSpace reserves bytes if at least floor remain free, if necessary after freeing dead blocks.
+func (s *Store) takeSpace(bytes, floor uint64) (err error) {
 	if s.space.take(bytes, floor) {
-		return bytes, nil
+		return nil
 	}
 	start := s.clock.Now()
 	s.space.queue.Lock()
 	defer s.space.queue.Unlock()
 	for worked := true; !s.space.take(bytes, floor); {
 		if !worked || s.clock.Now().Sub(start) > freeWaitMax {
-			return 0, ashlar.E("commit", ashlar.NoSpace, s.dir, nil)
+			return ashlar.E("commit", ashlar.NoSpace, s.dir, nil)
 		}
 		if worked, err = s.cleanUnlessStalled(); err != nil {
-			return 0, err
+			return err
 		}
 	}
-	return bytes, nil
+	return nil
+}
+
+// Full reports whether the largest write of new data would reach into the reserve. It does not wait.
+func (s *Store) Full() bool { return s.space.available() < s.space.reserve+extent.DataMax }
+
+// MakeRoom returns NoSpace unless new data with a claim would fit. It frees dead blocks if necessary, but reserves nothing.
+func (s *Store) MakeRoom(bytes uint64, claim Claim) error {
+	return s.takeSpace(0, s.space.floor(claim)+bytes)
 }
 
 // cleanUnlessStalled is like clean, but returns false instead of waiting for space that only others can free.

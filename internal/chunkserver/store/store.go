@@ -39,7 +39,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"path"
 	"slices"
 	"strings"
@@ -78,6 +77,7 @@ type Store struct {
 	manual     bool
 	stripes    StripeReader
 	clock      clock.Clock
+	random     func() uint64
 	log        *slog.Logger
 
 	lock     io.Closer
@@ -142,7 +142,7 @@ func Create(c Config) error {
 	}
 	defer x.Close()
 	e := x.NewEdit()
-	e.Root = index.Root{JournalSize: c.Sizes.Journal, JournalSeed: rand.Uint64(), NextSerial: 1, NextSegment: 1, Clean: true}
+	e.Root = index.Root{JournalSize: c.Sizes.Journal, JournalSeed: c.Random(), NextSerial: 1, NextSegment: 1, Life: 1, Clean: true}
 	return e.Commit()
 }
 
@@ -162,7 +162,7 @@ func Open(c Config) (*Store, error) {
 func open(c Config) (*Store, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	s := &Store{
-		fs: c.FS, dir: c.Dir, sizes: c.Sizes, rotational: c.Rotational, manual: c.Manual, stripes: c.Stripes, clock: c.Clock, log: c.Logger,
+		fs: c.FS, dir: c.Dir, sizes: c.Sizes, rotational: c.Rotational, manual: c.Manual, stripes: c.Stripes, clock: c.Clock, random: c.Random, log: c.Logger,
 		groups: map[ashlar.PGID]*group{}, active: newMemtable(), frames: frames{segments: map[uint64]*frameFile{}},
 		space:   space{fs: c.FS, dir: c.Dir, clock: c.Clock, total: c.total, reserve: c.Sizes.Reserve},
 		wakeups: make(chan struct{}, 1), syncWakeups: make(chan struct{}, 1), stop: stop, stall: stall{started: make(chan struct{})},
@@ -213,7 +213,7 @@ func (s *Store) load(c Config) (err error) {
 	for serial, g := range groups {
 		s.group(g.ID).serial.Store(serial)
 	}
-	if err := s.recover(existing); err != nil {
+	if err := s.recover(existing, c.Memory); err != nil {
 		return err
 	}
 	s.makeBallast()
@@ -268,6 +268,9 @@ func (s *Store) fail(cause error) error {
 // Incomplete returns the reason why the store may have lost durable changes, or "". Such a store frees
 // nothing, until MarkComplete.
 func (s *Store) Incomplete() string { return s.index.Root().Incomplete }
+
+// Life returns a positive number that rises with each start at which committed but unsynced transactions may be gone.
+func (s *Store) Life() uint64 { return s.index.Root().Life }
 
 // Close makes all committed transactions durable, and closes the store.
 func (s *Store) Close() error {

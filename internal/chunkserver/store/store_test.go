@@ -92,7 +92,7 @@ func TestARefusedTransactionChangesNothing(t *testing.T) {
 		"a write to layer 0":          func(t *store.Txn) { t.Write(0, 0, []byte{1}, nil, v) },
 		"zeros that end in a block":   func(t *store.Txn) { t.Zero(1, 0, 100, v) },
 		"a layer on itself":           func(t *store.Txn) { t.SetLayer(1, index.Record{Parent: 1}) },
-		"another family":              func(t *store.Txn) { t.SetLayer(1, index.Record{Family: 9}) },
+		"erasing a part of a block":   func(t *store.Txn) { t.Erase(1, 0, 100) },
 		"a merge of unrelated layers": func(t *store.Txn) { t.Merge(1, 2, 2, v) },
 		"a group's deletion":          func(t *store.Txn) { t.DeleteGroup() },
 		"a huge value":                func(t *store.Txn) { t.SetValue("v", strings.Repeat("x", mib)) },

@@ -21,7 +21,7 @@ type Txn struct {
 	Mark extent.Version
 	// Claim says how much of the disk's reserve the transaction may use.
 	Claim Claim
-	// Time is the time of the new extents in seconds since 1970, or 0 for now.
+	// Time is the time of the extents that are added next, in seconds since 1970, or 0 for now.
 	Time uint32
 
 	ops []op
@@ -76,7 +76,12 @@ func (t *Txn) addBlocks(layer ashlar.LayerID, e extent.Extent, data []byte, crcs
 		data = append(data[:size:size], make([]byte, e.Pad)...)
 	}
 	e.Sums = extent.Sum(data, crcs[:min(len(crcs), int(size/extent.BlockSize))])
-	t.ops = append(t.ops, op{layer: layer, extent: e, blocks: data})
+	t.addExtent(layer, e, data)
+}
+
+func (t *Txn) addExtent(layer ashlar.LayerID, e extent.Extent, blocks []byte) {
+	e.Time = t.Time
+	t.ops = append(t.ops, op{layer: layer, extent: e, blocks: blocks})
 }
 
 func (t *Txn) fail(err error) { t.err = errors.Join(t.err, err) }
@@ -93,25 +98,26 @@ func (t *Txn) Zero(layer ashlar.LayerID, start, end uint64, v extent.Version) {
 		t.fail(fmt.Errorf("cannot zero [%d, %d): the range must not be empty, and must end at a block boundary", start, end))
 		return
 	}
-	t.ops = append(t.ops, op{layer: layer, extent: extent.Extent{Start: start, End: end, Version: v, Kind: extent.Zero}})
+	t.addExtent(layer, extent.Extent{Start: start, End: end, Version: v, Kind: extent.Zero}, nil)
 }
 
 // MarkMissing records that this disk lacks the bytes of a version, for whole blocks of one chunk.
 func (t *Txn) MarkMissing(layer ashlar.LayerID, start, end uint64, v extent.Version) {
-	t.addRange(layer, extent.Extent{Start: start, End: end, Version: v, Kind: extent.Missing})
-}
-
-// Erase removes the extents in whole blocks of one chunk, so that the layer's parent shows there.
-func (t *Txn) Erase(layer ashlar.LayerID, start, end uint64) {
-	t.addRange(layer, extent.Extent{Start: start, End: end, Kind: extent.Erased})
-}
-
-func (t *Txn) addRange(layer ashlar.LayerID, e extent.Extent) {
-	if !withinChunk(e.Start, e.End) {
-		t.fail(fmt.Errorf("the range [%d, %d) is not whole blocks of one chunk", e.Start, e.End))
+	if !withinChunk(start, end) {
+		t.fail(fmt.Errorf("the range [%d, %d) is not whole blocks of one chunk", start, end))
 		return
 	}
-	t.ops = append(t.ops, op{layer: layer, extent: e})
+	t.addExtent(layer, extent.Extent{Start: start, End: end, Version: v, Kind: extent.Missing}, nil)
+}
+
+// Erase removes the extents in whole blocks, so that the layer's parent shows there. One checkpoint removes
+// them all, so the caller must bound their number.
+func (t *Txn) Erase(layer ashlar.LayerID, start, end uint64) {
+	if start >= end || end > extent.Endless || (start|end)%extent.BlockSize != 0 {
+		t.fail(fmt.Errorf("cannot erase [%d, %d): the range must be whole blocks", start, end))
+		return
+	}
+	t.addExtent(layer, extent.Extent{Start: start, End: end, Kind: extent.Erased}, nil)
 }
 
 // SetLayer creates a layer, or changes its record. If the record has no family, the layer keeps its own,

@@ -40,9 +40,12 @@ func (s Sums) Slice(first, n int) Sums { return s[first*SumSize:][: n*SumSize : 
 // CRC returns the CRC-32C of a block.
 func (s Sums) CRC(i int) uint32 { return binary.LittleEndian.Uint32(s[i*SumSize:]) }
 
+// BlockHash returns the XXH3-64 of a block.
+func (s Sums) BlockHash(i int) uint64 { return binary.LittleEndian.Uint64(s[i*SumSize+4:]) }
+
 // Matches reports whether block i of blocks has the right hash.
 func (s Sums) Matches(i int, blocks []byte) bool {
-	return xxh3.Hash(blocks[i*BlockSize:][:BlockSize]) == binary.LittleEndian.Uint64(s[i*SumSize+4:])
+	return xxh3.Hash(blocks[i*BlockSize:][:BlockSize]) == s.BlockHash(i)
 }
 
 // MatchAll reports whether all blocks have the right hashes.

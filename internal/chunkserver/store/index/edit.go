@@ -108,8 +108,14 @@ func (e *Edit) SetValue(group uint64, name, value string) {
 func (e *Edit) SetLayer(k LayerKey, l *Layer) {
 	e.stamps[k.stamp()] = true
 	if l == nil {
+		if old := new(Layer); e.load(k.key(), old) && old.Family != k.ID {
+			e.delete(k.familyKey(old.Family))
+		}
 		e.delete(k.key())
 		return
+	}
+	if l.Family != k.ID {
+		e.set(k.familyKey(l.Family), nil)
 	}
 	if e.set(k.key(), l.append(nil)); len(l.Parts) > 1 {
 		e.set(k.foldKey(), nil)

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"path"
 	"sync/atomic"
 
@@ -32,6 +31,8 @@ type Config struct {
 	// CacheBytes bounds the decoded rows in memory.
 	CacheBytes int
 	Logger     *slog.Logger
+	// Random draws the IDs and salts.
+	Random func() uint64
 }
 
 // Index is an open index.
@@ -52,6 +53,7 @@ type moves struct {
 func newIndex(c Config) *Index {
 	x := &Index{cache: newCache(c.CacheBytes)}
 	x.rows.engine, x.rows.log, x.rows.archive, x.rows.archiveSlack = c.Engine, c.Logger, archive{c.Archive, c.ArchiveLeaves}, c.ArchiveSlack
+	x.rows.random = c.Random
 	for i, place := range c.Places {
 		x.rows.copies[i].Place = place
 	}
@@ -63,12 +65,12 @@ func newIndex(c Config) *Index {
 // Create replaces both copies and the archive by an empty index. The index exists only after its first commit.
 func Create(c Config) (*Index, error) {
 	x := newIndex(c)
-	x.rows.commit.store = rand.Uint64()
+	x.rows.commit.store = c.Random()
 	if err := c.Archive.FS.RemoveAll(c.Archive.Dir); err != nil {
 		return nil, err
 	}
 	for i := range x.rows.copies {
-		if err := x.rows.copies[i].reset(c.Engine); err != nil {
+		if err := x.rows.reset(&x.rows.copies[i]); err != nil {
 			x.Close()
 			return nil, err
 		}
@@ -242,6 +244,16 @@ func (x *Index) NextLayer(from LayerKey) (id ashlar.LayerID, l *Layer, err error
 		})
 	}
 	return id, l, err
+}
+
+// AppendFamily appends the layers that are or were in a family, except the one with the family's number.
+func (x *Index) AppendFamily(layers []ashlar.LayerID, group uint64, family ashlar.LayerID) ([]ashlar.LayerID, error) {
+	prefix := be.AppendUint64(contentKey(group, contentFamily), uint64(family))
+	err := x.scan(prefix, prefixEnd(prefix), func(key, _ []byte) error {
+		layers = append(layers, ashlar.LayerID(be.Uint64(key[len(prefix):])))
+		return nil
+	})
+	return layers, err
 }
 
 // Counts returns the size of a part.

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"path"
 	"slices"
 	"strings"
@@ -31,8 +30,8 @@ type maskedFS struct {
 }
 
 // addSalt gives an empty copy its salt. The copy's first commit makes the name durable.
-func addSalt(p Place) error {
-	f, err := p.FS.Create(path.Join(p.Dir, fmt.Sprintf("%s%x", saltPrefix, rand.Uint64())))
+func addSalt(p Place, salt uint64) error {
+	f, err := p.FS.Create(path.Join(p.Dir, fmt.Sprintf("%s%x", saltPrefix, salt)))
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 
@@ -55,6 +54,7 @@ func (c *commit) op() sorted.Op { return sorted.Op{Key: commitKey, Value: c.appe
 // mirror keeps the same rows in two stores. get and scan may be called concurrently with all methods.
 type mirror struct {
 	engine  sorted.Engine
+	random  func() uint64
 	log     *slog.Logger
 	copies  [2]mirrorCopy
 	archive archive
@@ -160,7 +160,7 @@ func (c *mirrorCopy) setComplete() {
 
 // next returns the identity of the next commit.
 func (m *mirror) next() commit {
-	return commit{store: m.commit.store, number: m.commit.number + 1, id: rand.Uint64(), previousID: m.commit.id}
+	return commit{store: m.commit.store, number: m.commit.number + 1, id: m.random(), previousID: m.commit.id}
 }
 
 // apply commits to both copies in turn. A copy that fails is given up, unless its disk is full. After
@@ -251,7 +251,7 @@ func (m *mirror) degraded() bool {
 func (m *mirror) rebuildStep() error {
 	to := &m.copies[coding.Flag(m.copies[0].complete.Load() != nil)]
 	if to.cursor == nil {
-		if err := to.reset(m.engine); err != nil {
+		if err := m.reset(to); err != nil {
 			return err
 		}
 	}
@@ -287,12 +287,12 @@ func (m *mirror) rowsFrom(from []byte, limit int) (rows []sorted.Op, next []byte
 }
 
 // reset replaces a copy by an empty one.
-func (c *mirrorCopy) reset(engine sorted.Engine) (err error) {
+func (m *mirror) reset(c *mirrorCopy) (err error) {
 	c.close()
-	if err := errors.Join(c.FS.RemoveAll(c.Dir), vfs.MakeDir(c.FS, c.Dir), addSalt(c.Place)); err != nil {
+	if err := errors.Join(c.FS.RemoveAll(c.Dir), vfs.MakeDir(c.FS, c.Dir), addSalt(c.Place, m.random())); err != nil {
 		return err
 	}
-	if c.store, err = openMasked(engine, c.Place); err == nil {
+	if c.store, err = openMasked(m.engine, c.Place); err == nil {
 		c.cursor = firstKey
 	}
 	return err

@@ -82,7 +82,7 @@ func (m *mirror) restore(to *mirrorCopy) (exact bool, err error) {
 	dumped := false // the rows from before the first section are known
 	err = m.archive.replay(func(s *section) (err error) {
 		if last == nil {
-			exact, err = s.commit.archive.start == 0, to.reset(m.engine)
+			exact, err = s.commit.archive.start == 0, m.reset(to)
 		} else if s.commit.previousID != last.id {
 			exact = false
 		}

@@ -24,6 +24,7 @@ const (
 // In tableContents, one of these bytes follows the group's serial number.
 const (
 	contentChanges = 'c'
+	contentFamily  = 'f'
 	contentLayers  = 'l'
 	contentStripes = 's'
 	contentValues  = 'v'
@@ -78,6 +79,8 @@ type Root struct {
 	OpenSegments []uint64
 	// DeadBytes is the data that nothing references, and that the file system has not got back.
 	DeadBytes uint64
+	// Life rises with each start that may have lost unsynced transactions.
+	Life uint64
 	// Clean says that the store was closed, so the journal has nothing to replay.
 	Clean bool
 	// Incomplete says why the store may have lost durable changes, or is empty.
@@ -87,7 +90,7 @@ type Root struct {
 }
 
 func (t *Root) append(b []byte) []byte {
-	b = coding.AppendUints(b, FormatVersion, t.JournalSize, t.JournalSeed, t.JournalStart, t.NextSerial, t.NextSegment, t.DeadBytes, coding.Flag(t.Clean))
+	b = coding.AppendUints(b, FormatVersion, t.JournalSize, t.JournalSeed, t.JournalStart, t.NextSerial, t.NextSegment, t.DeadBytes, t.Life, coding.Flag(t.Clean))
 	b = coding.AppendUints(coding.AppendBytes(b, t.Incomplete), uint64(len(t.OpenSegments)))
 	return coding.AppendUints(b, t.OpenSegments...)
 }
@@ -100,7 +103,7 @@ func (t *Root) read(r *coding.Reader) {
 	}
 	*t = Root{
 		JournalSize: r.Uint(), JournalSeed: r.Uint(), JournalStart: r.Uint(), NextSerial: r.Uint(), NextSegment: r.Uint(),
-		DeadBytes: r.Uint(), Clean: r.Flag(), Incomplete: string(r.Bytes()),
+		DeadBytes: r.Uint(), Life: r.Uint(), Clean: r.Flag(), Incomplete: string(r.Bytes()),
 	}
 	for range r.Count() {
 		t.OpenSegments = append(t.OpenSegments, r.Uint())
@@ -139,6 +142,11 @@ func (k LayerKey) foldKey() []byte {
 	return be.AppendUint64(numberKey(tableFolds, k.Group), uint64(k.ID))
 }
 
+// familyKey lists the layer as a member of a family other than its own number.
+func (k LayerKey) familyKey(family ashlar.LayerID) []byte {
+	return be.AppendUint64(be.AppendUint64(contentKey(k.Group, contentFamily), uint64(family)), uint64(k.ID))
+}
+
 // Part names a set of extents. A part belongs to one layer, and can pass to another in a merge.
 type Part struct {
 	Home   LayerKey // the layer that created it
@@ -159,7 +167,7 @@ func (p Part) extentKey(end uint64) []byte { return be.AppendUint64(p.key(), end
 type Record struct {
 	// Parent shows where the layer has no extent. It is 0 for a bottom layer.
 	Parent ashlar.LayerID
-	// Family is the same for a layer and all layers over it, and never changes.
+	// Family is the same for a layer and all layers over it.
 	Family ashlar.LayerID
 	// Version is the operation that last changed the record.
 	Version extent.Version

@@ -9,6 +9,7 @@
 package journal
 
 import (
+	"encoding/binary"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -32,12 +33,14 @@ const (
 // ErrFull says that a record would overwrite one that has not been released.
 var ErrFull = errors.New("the journal is full")
 
-// Config describes a journal. It must be the same each time that the journal is opened.
+// Config describes a journal. Its size and seed must be the same each time that the journal is opened.
 type Config struct {
 	// Size is the size of one copy of the ring, a multiple of PageSize.
 	Size uint64
 	// Seed is a secret that seeds the hashes, so that users' data cannot pass for a record.
 	Seed uint64
+	// LastEnd, unless nil, is 8 bytes that outlive the process. They receive the end of each record.
+	LastEnd []byte
 }
 
 // Journal is an open journal. Its methods may be called concurrently. After a failed write or flush,
@@ -82,7 +85,9 @@ func (j *Journal) Append(payload []byte) (offset, end uint64, err error) {
 		j.err = j.write(1, j.pending[:whole], j.pendingAt)
 		j.pending, j.pendingAt = append(j.pending[:0], j.pending[whole:]...), j.pendingAt+whole
 	}
-	j.appended.Store(end)
+	if j.appended.Store(end); j.LastEnd != nil {
+		binary.LittleEndian.PutUint64(j.LastEnd, end)
+	}
 	return offset, end, j.err
 }
 

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"encoding/binary"
 	"fmt"
 	"path"
 
@@ -95,6 +96,14 @@ func (r *Recovery) Room() uint64 { return r.Size - min(r.Size, roundUp(r.end())-
 
 // Found reports whether Replay has found the record at the start.
 func (r *Recovery) Found() bool { return r.found }
+
+// Rewound reports whether Replay may have missed unflushed records. closed says that the journal was closed after a flush.
+func (r *Recovery) Rewound(closed bool) bool {
+	if r.LastEnd == nil || binary.LittleEndian.Uint64(r.LastEnd) == 0 {
+		return !closed
+	}
+	return binary.LittleEndian.Uint64(r.LastEnd) > r.end()
+}
 
 // Loss returns an error if flushed records follow those that Replay has found. It reads the rest of the ring.
 func (r *Recovery) Loss() error {

@@ -61,6 +61,10 @@ func (g *Group) Check(s *store.Store) (damaged int, err error) {
 		if l := want[id]; err != nil || r.Parent != l.parent || r.Family != l.family || r.Attributes != l.attributes {
 			return 0, errors.Join(err, fmt.Errorf("layer %d/%d has the record %+v, expected parent %d, family %d and %q", g.ID, id, r, l.parent, l.family, l.attributes))
 		}
+		family := slices.DeleteFunc(slices.Clone(ids), func(other ashlar.LayerID) bool { return want[other].family != r.Family })
+		if got, err := s.Family(g.ID, r.Family); err != nil || !slices.Equal(got, family) {
+			return 0, errors.Join(err, fmt.Errorf("family %d/%d has the layers %v, expected %v", g.ID, r.Family, got, family))
+		}
 		for chunk := range Chunks {
 			if err := errors.Join(g.checkVersions(s, id, chunk), g.checkData(s, id, chunk*ChunkBlocks, ChunkBlocks, lost)); err != nil {
 				return 0, fmt.Errorf("layer %d/%d after %d transactions: %w", g.ID, id, g.committed, err)
@@ -86,9 +90,13 @@ func (g *Group) CheckRead(s *store.Store) error {
 
 func (g *Group) checkVersions(s *store.Store, id ashlar.LayerID, chunk int) error {
 	start := position(chunk * chunkCells)
-	list, err := s.Extents(g.ID, id, start, start+chunkCells*cellSize, false)
-	if err != nil {
-		return err
+	var list extent.List
+	for span := (extent.Span{Layer: id, Start: start, End: start + chunkCells*cellSize}); span.Start < span.End; {
+		part, end, err := s.Scan(g.ID, span, 1+g.committed%32)
+		if err != nil {
+			return err
+		}
+		list, span.Start = append(list, part...), end
 	}
 	var got [chunkCells]cell
 	for _, e := range list {

@@ -135,7 +135,11 @@ func (b *builder) addChange() {
 		b.zero(id, first+b.rng.IntN(blockCells), cells)
 	case n < 75:
 		end := span(24)
-		b.txn.Erase(id, position(first), position(end-1)+cellSize)
+		to := position(end-1) + cellSize
+		if b.rng.IntN(4) == 0 {
+			end, to = cells, extent.Endless
+		}
+		b.txn.Erase(id, position(first), to)
 		b.set(id, first, end, cell{})
 	case n < 76:
 		b.write(id, first, span(6), extent.Missing)
