@@ -158,9 +158,12 @@ func sortedChanges(marks map[index.Chunks]extent.Version) []index.Change {
 func (c *checkpoint) storePart(p index.Part, changes *partChanges) {
 	_, err := c.s.index.Overlaps(p, changes.overlapping(0, extent.Endless), index.NoLimit, func(run, old extent.List) {
 		for i := range run {
-			if e := &run[i]; e.InJournal() {
+			switch e := &run[i]; {
+			case e.InJournal():
 				c.place(e, old.Overlapping(e.Start, e.End))
-			} else if e.HasSums() {
+			case e.Kind == extent.Cold:
+				c.Append(e, nil)
+			case e.HasSums():
 				c.Adopt(e)
 			}
 			if c.done++; c.done%progressStep == 0 {

@@ -1,32 +1,19 @@
 package store
 
 import (
-	"fmt"
-
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
 )
 
-// Release says that a stripe has the blocks of a layer's extents. Only their versions and their ranges
-// matter, which must be whole blocks.
-type Release struct {
-	Layer   ashlar.LayerID
-	Stripe  string
-	Extents extent.List
-}
-
 // Release durably makes extents cold, and frees their blocks (I-18). It changes only those that still have
 // the named version, and gives them no new one. A cold extent moves to the new stripe. Each layer may be named once.
+// The change list records all named chunks under the mark.
 //
 // A block that zeros have cut stays where it is, because the caller has not read what its checksums cover.
-func (s *Store) Release(id ashlar.PGID, releases []Release) error {
-	named := map[ashlar.LayerID]bool{}
-	for _, r := range releases {
-		if named[r.Layer] || r.Stripe == "" || !wholeBlocks(r.Extents) {
-			return ashlar.E("release blocks of", ashlar.Invalid, s.dir, fmt.Errorf("layer %d is named twice or without a stripe, or its extents are not whole blocks in ascending order", r.Layer))
-		}
-		named[r.Layer] = true
+func (s *Store) Release(id ashlar.PGID, mark extent.Version, releases []extent.Release) error {
+	if err := extent.CheckReleases(releases); err != nil {
+		return err
 	}
 	return s.exclusive(func() error {
 		// Later transactions hide what this changes in the index.
@@ -34,7 +21,11 @@ func (s *Store) Release(id ashlar.PGID, releases []Release) error {
 			return err
 		}
 		b, serial := s.disk.Begin(), s.group(id).serial.Load()
+		listed := map[index.Chunks]extent.Version{}
 		for _, r := range releases {
+			for _, e := range r.Extents {
+				listed[chunkOf(r.Layer, e.Start)] = mark
+			}
 			l, err := s.index.Layer(index.LayerKey{Group: serial, ID: r.Layer})
 			if b.Check(err); l == nil {
 				continue
@@ -50,12 +41,13 @@ func (s *Store) Release(id ashlar.PGID, releases []Release) error {
 				b.Check(err)
 			}
 		}
+		b.AddChanges(serial, sortedChanges(listed), extent.Version{})
 		return s.fail(b.Commit())
 	})
 }
 
 // uncutBlocks returns the extents of a release without the blocks in which a Zero extent starts.
-func (s *Store) uncutBlocks(id ashlar.PGID, r Release) (uncut extent.List, err error) {
+func (s *Store) uncutBlocks(id ashlar.PGID, r extent.Release) (uncut extent.List, err error) {
 	for _, e := range r.Extents {
 		own, err := s.resolve(nil, s.group(id), r.Layer, e.Start, e.End, 1)
 		if err != nil {
@@ -70,15 +62,6 @@ func (s *Store) uncutBlocks(id ashlar.PGID, r Release) (uncut extent.List, err e
 		uncut = uncut.AppendClipped(extent.List{e}, from, e.End)
 	}
 	return uncut, nil
-}
-
-func wholeBlocks(list extent.List) bool {
-	for i := range list {
-		if !withinChunk(list[i].Start, list[i].End) || list[i].Start < list[:i].End() {
-			return false
-		}
-	}
-	return true
 }
 
 // coldParts returns the parts of old that have the version of a released extent, as cold extents.
@@ -96,14 +79,13 @@ func coldParts(old, released extent.List, stripe string) (cold extent.List) {
 
 // Stripes returns the bytes that a group references in each stripe. No crash brings back a stripe that it omits.
 func (s *Store) Stripes(id ashlar.PGID) (map[string]uint64, error) {
-	// The sync follows, because the group may have just been deleted.
-	serial := s.group(id).serial.Load()
-	if err := s.Sync(id); err != nil {
-		return nil, err
-	}
 	var stripes map[string]uint64
+	// The checkpoint follows, because the group may have just been deleted.
+	serial := s.group(id).serial.Load()
 	err := s.exclusive(func() (err error) {
-		stripes, err = s.index.Stripes(serial)
+		if err = s.checkpoint(nil); err == nil {
+			stripes, err = s.index.Stripes(serial)
+		}
 		return err
 	})
 	return stripes, err

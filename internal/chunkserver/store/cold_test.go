@@ -18,7 +18,7 @@ func (r stripeReader) ReadStripe(stripe string, position uint64, dst []byte) err
 }
 
 func release(s *store.Store, stripe string, size uint64) error {
-	return s.Release(1, []store.Release{{Layer: 1, Stripe: stripe, Extents: extent.List{{End: size, Version: extent.Version{Op: 1}}}}})
+	return s.Release(1, extent.Version{}, []extent.Release{{Layer: 1, Stripe: stripe, Extents: extent.List{{End: size, Version: extent.Version{Op: 1}}}}})
 }
 
 func TestAReadFollowsBlocksThatMoveToAnotherStripe(t *testing.T) {
@@ -55,8 +55,8 @@ func TestATruncatedBlockStaysReadableAfterItsRelease(t *testing.T) {
 func TestAStripeThatIsReportedAsUnusedStaysUnusedAfterAPowerLoss(t *testing.T) {
 	mem := disk(200 * mib)
 	s := create(t, store.Config{FS: mem, Manual: true})
-	release := store.Release{Layer: 1, Stripe: "s", Extents: extent.List{{End: mib, Version: extent.Version{Op: 1}}}}
-	must(t, errors.Join(write(s, 1, 0, mib, 1), s.Release(1, []store.Release{release})))
+	release := extent.Release{Layer: 1, Stripe: "s", Extents: extent.List{{End: mib, Version: extent.Version{Op: 1}}}}
+	must(t, errors.Join(write(s, 1, 0, mib, 1), s.Release(1, extent.Version{}, []extent.Release{release})))
 	if stripes, err := s.Stripes(1); err != nil || stripes["s"] != mib {
 		t.Fatalf("the group references %v: %v", stripes, err)
 	}

@@ -34,7 +34,7 @@ func (t *Txn) recordSize(inlineMax uint64) (size, inline uint64) {
 	size = fieldsMax
 	for i := range t.ops {
 		o := &t.ops[i]
-		if size += uint64(fieldsMax + len(o.extent.Sums) + len(o.record.Attributes) + len(o.name) + len(o.value)); uint64(len(o.blocks)) <= inlineMax {
+		if size += uint64(fieldsMax + len(o.extent.Sums) + len(o.extent.Stripe) + len(o.record.Attributes) + len(o.name) + len(o.value)); uint64(len(o.blocks)) <= inlineMax {
 			inline += uint64(len(o.blocks))
 		}
 	}

@@ -267,15 +267,15 @@ func TestDeletingALayerThatALostMergeBringsBackKeepsTheSurvivor(t *testing.T) {
 	mustRead(t, s, 2, 0, block, 1)
 }
 
-func TestTheLifeRisesOnlyIfUnsyncedTransactionsMayBeGone(t *testing.T) {
+func TestTheLifeChangesOnlyIfUnsyncedTransactionsMayBeGone(t *testing.T) {
 	damage := func(name string, offset func(*store.Store) int64) func(*store.Store, *store.Config) error {
 		return func(s *store.Store, c *store.Config) error {
 			return c.FS.(*vfs.Mem).Overwrite(dir+name, []byte("damaged"), offset(s))
 		}
 	}
 	for name, test := range map[string]struct {
-		event func(*store.Store, *store.Config) error
-		rises bool
+		event   func(*store.Store, *store.Config) error
+		changes bool
 	}{
 		"a kill": {func(*store.Store, *store.Config) error { return nil }, false},
 		"a close and a restart of the machine": {func(s *store.Store, c *store.Config) error {
@@ -296,20 +296,35 @@ func TestTheLifeRisesOnlyIfUnsyncedTransactionsMayBeGone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := store.Config{FS: disk(200 * mib), Dir: dir, Engine: sortedtest.Engine{}, Manual: true, Memory: make([]byte, store.MemorySize)}
 			s := create(t, c)
-			want := s.Life()
+			before := s.Life()
 			must(t, write(s, 1, 0, mib, 1))
 			must(t, test.event(s, &c))
-			if test.rises {
-				want++
-			}
-			for range 2 {
+			for _, changes := range []bool{test.changes, false} {
 				s.Abandon()
 				var err error
-				if s, err = store.Open(c); err != nil || s.Life() != want {
-					t.Fatalf("the life is %d, expected %d: %v", s.Life(), want, err)
+				if s, err = store.Open(c); err != nil || (s.Life() != before) != changes {
+					t.Fatalf("the life was %d, and is %d: %v", before, s.Life(), err)
 				}
+				before = s.Life()
 			}
 			s.Abandon()
 		})
+	}
+}
+
+func TestARestoredIndexDoesNotVouchForALostJournal(t *testing.T) {
+	mem := disk(200 * mib)
+	c := store.Config{FS: mem, Dir: dir, Engine: sortedtest.Engine{}, Manual: true}
+	s := create(t, c)
+	must(t, errors.Join(write(s, 1, 0, block, 1), s.Sync(1)))
+	s.Abandon()
+	// Without the commit of the start, the archive describes a store that was closed cleanly.
+	must(t, mem.Overwrite(dir+"/archive/000000000001", []byte("damaged"), block))
+	must(t, errors.Join(mem.RemoveAll(dir+"/index-0"), mem.RemoveAll(dir+"/index-1"), mem.Remove(dir+"/journal")))
+	s, err := store.Open(c)
+	must(t, err)
+	defer s.Abandon()
+	if s.Incomplete() == "" {
+		t.Fatal("the store has lost a synced write, but is complete")
 	}
 }

@@ -16,7 +16,7 @@ import (
 // exist. The change list records both layers under the mark.
 func (s *Store) Move(id ashlar.PGID, mark extent.Version, moves []extent.Move) error {
 	for _, m := range moves {
-		if !withinChunk(m.Start, m.End) || m.Layer == m.To {
+		if !extent.WithinChunk(m.Start, m.End) || m.Layer == m.To {
 			return ashlar.E("move blocks of", ashlar.Invalid, s.dir, fmt.Errorf("the move %+v stays in its layer, or is not whole blocks of one chunk", m))
 		}
 	}
@@ -28,9 +28,8 @@ func (s *Store) Move(id ashlar.PGID, mark extent.Version, moves []extent.Move) e
 		m := mover{Batch: s.disk.Begin(), s: s, group: s.group(id).serial.Load(), changes: map[ashlar.LayerID]extent.List{}}
 		listed := map[index.Chunks]extent.Version{}
 		for _, move := range moves {
-			if chunk := uint64(extent.Chunk(move.Start)); m.add(move) {
-				listed[index.Chunks{Layer: move.Layer, First: chunk, End: chunk + 1}] = mark
-				listed[index.Chunks{Layer: move.To, First: chunk, End: chunk + 1}] = mark
+			if m.add(move) {
+				listed[chunkOf(move.Layer, move.Start)], listed[chunkOf(move.To, move.Start)] = mark, mark
 			}
 		}
 		for _, layer := range slices.Sorted(maps.Keys(m.changes)) {
@@ -39,6 +38,11 @@ func (s *Store) Move(id ashlar.PGID, mark extent.Version, moves []extent.Move) e
 		m.AddChanges(m.group, sortedChanges(listed), extent.Version{})
 		return s.fail(m.Commit())
 	})
+}
+
+func chunkOf(layer ashlar.LayerID, position uint64) index.Chunks {
+	chunk := uint64(extent.Chunk(position))
+	return index.Chunks{Layer: layer, First: chunk, End: chunk + 1}
 }
 
 // mover collects the extents that each layer gains, and the ranges that it loses as Erased extents.

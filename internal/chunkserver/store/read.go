@@ -145,7 +145,7 @@ func (s *Store) Extents(id ashlar.PGID, layer ashlar.LayerID, start, end uint64,
 }
 
 func (s *Store) checkRange(op string, start, end uint64) error {
-	if !withinChunk(start, end) {
+	if !extent.WithinChunk(start, end) {
 		return ashlar.E(op, ashlar.Invalid, s.dir, fmt.Errorf("the range [%d, %d) is not whole blocks of one chunk", start, end))
 	}
 	return s.Failed()

@@ -70,7 +70,7 @@ func (s *Store) recover(existing []uint64, memory []byte) (err error) {
 	}
 	start, kept, err := r.checkFrames()
 	if err == nil && (len(start.dropped) > 0 || r.journal.Rewound(root.Clean)) {
-		err = s.changeRoot(func(root *index.Root) { root.Life++ })
+		err = s.changeRoot(func(root *index.Root) { root.Life = index.NewLife(s.random) })
 	}
 	if err == nil {
 		err = r.findLeftovers(existing)
@@ -135,12 +135,12 @@ func (r *recovery) loss() error {
 func (r *recovery) checkFrames() (start started, kept []uint64, err error) {
 	const open = ^uint64(0)
 	start.nonce = r.s.random()
-	buf, segments := make([]byte, extent.DataMax), map[uint64]bool{}
+	blocks, segments := []byte(nil), map[uint64]bool{}
 	for _, f := range r.frames {
 		if f.record < r.synced[f.Segment] || r.isDropped(f.group, f.record) {
 			continue
 		}
-		blocks := buf[:f.Size()]
+		blocks = slices.Grow(blocks[:0], int(f.Size()))[:f.Size()]
 		if !r.s.segments.Read(f.Segment, blocks, f.Offset) || !f.Sums.MatchAll(blocks) {
 			start.dropped = append(start.dropped, drop{f.group, f.record})
 			r.dropped[f.group] = append(r.dropped[f.group], span{f.record, open})

@@ -142,7 +142,7 @@ func Create(c Config) error {
 	}
 	defer x.Close()
 	e := x.NewEdit()
-	e.Root = index.Root{JournalSize: c.Sizes.Journal, JournalSeed: c.Random(), NextSerial: 1, NextSegment: 1, Life: 1, Clean: true}
+	e.Root = index.Root{JournalSize: c.Sizes.Journal, JournalSeed: c.Random(), NextSerial: 1, NextSegment: 1, Life: index.NewLife(c.Random), Clean: true}
 	return e.Commit()
 }
 
@@ -269,7 +269,7 @@ func (s *Store) fail(cause error) error {
 // nothing, until MarkComplete.
 func (s *Store) Incomplete() string { return s.index.Root().Incomplete }
 
-// Life returns a positive number that rises with each start at which committed but unsynced transactions may be gone.
+// Life returns a positive number that changes with each start at which committed but unsynced transactions may be gone.
 func (s *Store) Life() uint64 { return s.index.Root().Life }
 
 // Close makes all committed transactions durable, and closes the store.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/coding"
@@ -65,10 +66,20 @@ func (t *Txn) WriteMissing(layer ashlar.LayerID, position uint64, data []byte, v
 	t.addBlocks(layer, extent.Extent{Start: position, Version: v, Kind: extent.Missing}, data, nil)
 }
 
+// WriteCold records that a stripe has size bytes of a version, with the checksums of their blocks.
+func (t *Txn) WriteCold(layer ashlar.LayerID, position, size uint64, stripe string, sums extent.Sums, v extent.Version) {
+	e := extent.Extent{Start: position, End: position + extent.RoundUp(size), Version: v, Kind: extent.Cold, Stripe: stripe, Sums: slices.Clone(sums)}
+	if e.Pad = uint16(e.Size() - size); size > extent.DataMax || !extent.WithinChunk(e.Start, e.End) || len(sums) != e.Blocks()*extent.SumSize || stripe == "" {
+		t.fail(fmt.Errorf("cannot record %d cold bytes at position %d: they need a stripe and checksums, and the limits of a write apply", size, position))
+		return
+	}
+	t.addExtent(layer, e, nil)
+}
+
 func (t *Txn) addBlocks(layer ashlar.LayerID, e extent.Extent, data []byte, crcs []uint32) {
 	size := uint64(len(data))
 	e.End = e.Start + extent.RoundUp(size)
-	if size == 0 || size > extent.DataMax || !withinChunk(e.Start, e.End) {
+	if size == 0 || size > extent.DataMax || !extent.WithinChunk(e.Start, e.End) {
 		t.fail(fmt.Errorf("cannot write %d bytes at position %d: data must start at a block boundary, stay in one chunk, and have 1 to %d bytes", size, e.Start, extent.DataMax))
 		return
 	}
@@ -86,11 +97,6 @@ func (t *Txn) addExtent(layer ashlar.LayerID, e extent.Extent, blocks []byte) {
 
 func (t *Txn) fail(err error) { t.err = errors.Join(t.err, err) }
 
-// withinChunk reports whether [start, end) is whole blocks of one chunk.
-func withinChunk(start, end uint64) bool {
-	return start < end && end <= extent.Endless && (start|end)%extent.BlockSize == 0 && extent.Chunk(start) == extent.Chunk(end-1)
-}
-
 // Zero makes a range read as zeros. It can start at any byte, and must end at a block boundary. A
 // truncation ends at extent.Endless.
 func (t *Txn) Zero(layer ashlar.LayerID, start, end uint64, v extent.Version) {
@@ -103,7 +109,7 @@ func (t *Txn) Zero(layer ashlar.LayerID, start, end uint64, v extent.Version) {
 
 // MarkMissing records that this disk lacks the bytes of a version, for whole blocks of one chunk.
 func (t *Txn) MarkMissing(layer ashlar.LayerID, start, end uint64, v extent.Version) {
-	if !withinChunk(start, end) {
+	if !extent.WithinChunk(start, end) {
 		t.fail(fmt.Errorf("the range [%d, %d) is not whole blocks of one chunk", start, end))
 		return
 	}
@@ -185,7 +191,7 @@ func readTxn(r *coding.Reader, size int) *Txn {
 		switch o.kind {
 		case opExtent:
 			o.extent = extent.Read(r, r.Uint())
-			if r.Require(o.extent.Ref.Blocks == 0 && o.extent.Kind != extent.Cold); o.extent.InJournal() {
+			if r.Require(o.extent.Ref.Blocks == 0 && (o.extent.Kind != extent.Cold || o.extent.Segment == 0)); o.extent.InJournal() {
 				o.extent.Offset = uint64(size - r.Len())
 				r.Take(int(o.extent.Size()))
 			}

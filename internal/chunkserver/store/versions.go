@@ -48,7 +48,7 @@ func (s *Store) Sums(e *extent.Extent) extent.Sums { return s.segments.Sums(e) }
 func (s *Store) Fetch(id ashlar.PGID, layer ashlar.LayerID, blocks []extent.Block) error {
 	for len(blocks) > 0 {
 		start, n := blocks[0].Position, 1
-		for n < min(len(blocks), extent.DataMax/extent.BlockSize) && blocks[n].Position == start+uint64(n)*extent.BlockSize && withinChunk(start, blocks[n].Position+extent.BlockSize) {
+		for n < min(len(blocks), extent.DataMax/extent.BlockSize) && blocks[n].Position == start+uint64(n)*extent.BlockSize && extent.WithinChunk(start, blocks[n].Position+extent.BlockSize) {
 			n++
 		}
 		if err := s.fetchAdjacent(s.group(id), layer, blocks[:n]); err != nil {
@@ -102,7 +102,7 @@ func wantedBlocks(own extent.List, blocks []extent.Block) (wanted extent.List) {
 }
 
 // Verify reads the blocks of short spans in the order of their addresses. It returns those that are missing
-// or seem damaged, which a concurrent write can also cause. It does not read cold blocks.
+// or seem damaged, which a concurrent write can also cause. Of cold blocks it reads only the checksums.
 func (s *Store) Verify(id ashlar.PGID, spans []extent.Span) (suspects []extent.Block, err error) {
 	type located struct {
 		extent.Extent
@@ -116,7 +116,7 @@ func (s *Store) Verify(id ashlar.PGID, spans []extent.Span) (suspects []extent.B
 			return nil, err
 		}
 		for _, e := range list {
-			if e.Kind == extent.Data || e.Kind == extent.Missing {
+			if e.Kind != extent.Zero && (e.Kind != extent.Cold || s.segments.Sums(&e) == nil) {
 				all = append(all, located{e, span.Layer, r.Family})
 			}
 		}

@@ -1,6 +1,10 @@
 package extent
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 // Span is the range [Start, End) of a layer.
 type Span struct {
@@ -28,4 +32,32 @@ type Move struct {
 	Span
 	Version Version
 	To      ashlar.LayerID
+}
+
+// Release says that a stripe has the blocks of a layer's extents. Only their versions and their ranges
+// matter, which must be whole blocks.
+type Release struct {
+	Layer   ashlar.LayerID
+	Stripe  string
+	Extents List
+}
+
+// CheckReleases fails unless each release has a stripe, another layer, and whole blocks in ascending order.
+func CheckReleases(releases []Release) error {
+	named := map[ashlar.LayerID]bool{}
+	for _, r := range releases {
+		valid := !named[r.Layer] && r.Stripe != ""
+		for i, e := range r.Extents {
+			valid = valid && WithinChunk(e.Start, e.End) && e.Start >= r.Extents[:i].End()
+		}
+		if named[r.Layer] = true; !valid {
+			return fmt.Errorf("%w: cannot release blocks of layer %d: it is named twice or without a stripe, or its extents are not whole blocks in ascending order", ashlar.Invalid, r.Layer)
+		}
+	}
+	return nil
+}
+
+// WithinChunk reports whether [start, end) is whole blocks of one chunk.
+func WithinChunk(start, end uint64) bool {
+	return start < end && end <= Endless && (start|end)%BlockSize == 0 && Chunk(start) == Chunk(end-1)
 }

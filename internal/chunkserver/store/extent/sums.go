@@ -26,10 +26,16 @@ func Sum(blocks []byte, crcs []uint32) Sums {
 		} else {
 			s = binary.LittleEndian.AppendUint32(s, checksum.Of(block))
 		}
-		s = binary.LittleEndian.AppendUint64(s, xxh3.Hash(block))
+		s = binary.LittleEndian.AppendUint64(s, HashBlock(block))
 	}
 	return s
 }
+
+// HashBlock returns the hash of a whole block.
+func HashBlock(block []byte) uint64 { return xxh3.Hash(block) }
+
+// Digest returns the XXH3-128 of encoded extents, by which replicas compare them.
+func Digest(encoded []byte) [16]byte { return xxh3.Hash128(encoded).Bytes() }
 
 // Len returns the number of blocks.
 func (s Sums) Len() int { return len(s) / SumSize }
@@ -45,7 +51,7 @@ func (s Sums) BlockHash(i int) uint64 { return binary.LittleEndian.Uint64(s[i*Su
 
 // Matches reports whether block i of blocks has the right hash.
 func (s Sums) Matches(i int, blocks []byte) bool {
-	return xxh3.Hash(blocks[i*BlockSize:][:BlockSize]) == s.BlockHash(i)
+	return HashBlock(blocks[i*BlockSize:][:BlockSize]) == s.BlockHash(i)
 }
 
 // MatchAll reports whether all blocks have the right hashes.

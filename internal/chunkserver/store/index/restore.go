@@ -119,6 +119,8 @@ func (x *Index) restore(to *mirrorCopy) error {
 	// The number stays, so that the journal can tell if the archive lacks the last commits.
 	e := x.NewEdit()
 	e.commit.number--
+	// The archive may lack the commit of the last start, and only the journal could show that.
+	e.Root.Clean, e.Root.Life = false, NewLife(x.rows.random)
 	if !exact {
 		e.Root.Incomplete, e.Root.DeadBytes = "both copies of the index were lost, and its archive lacks commits", 0
 		if err := (&recount{Edit: e, to: to.store}).run(); err != nil {

@@ -79,7 +79,7 @@ type Root struct {
 	OpenSegments []uint64
 	// DeadBytes is the data that nothing references, and that the file system has not got back.
 	DeadBytes uint64
-	// Life rises with each start that may have lost unsynced transactions.
+	// Life changes with each start that may have lost unsynced transactions.
 	Life uint64
 	// Clean says that the store was closed, so the journal has nothing to replay.
 	Clean bool
@@ -88,6 +88,9 @@ type Root struct {
 
 	otherFormat uint64 // the version of a root that could not be decoded
 }
+
+// NewLife returns a random number that is neither 0 nor the highest. A counter could repeat after a restore.
+func NewLife(random func() uint64) uint64 { return random()>>1 | 1 }
 
 func (t *Root) append(b []byte) []byte {
 	b = coding.AppendUints(b, FormatVersion, t.JournalSize, t.JournalSeed, t.JournalStart, t.NextSerial, t.NextSegment, t.DeadBytes, t.Life, coding.Flag(t.Clean))

@@ -168,7 +168,7 @@ func (r *Recovery) erase(copyIndex int, offset, end uint64) error {
 
 func (r *Recovery) rewrite(copyIndex int) error {
 	at := roundDown(r.start)
-	buf := make([]byte, 0, readAhead+RecordMax+2*PageSize)
+	var buf []byte
 	err := r.Replay(func(offset uint64, payload []byte) (err error) {
 		buf = append(buf, make([]byte, int(offset-at)-len(buf))...)
 		buf, _ = r.appendHeader(buf, r.last, xxh3.Hash(payload))

@@ -203,8 +203,14 @@ func (b *builder) write(id ashlar.LayerID, first, end int, kind extent.Kind) {
 	}
 	if kind == extent.Missing {
 		b.txn.WriteMissing(id, position(first), data, b.txn.Mark)
-	} else {
+	} else if b.rng.IntN(30) > 0 {
 		b.txn.Write(id, position(first), data, nil, b.txn.Mark)
+	} else {
+		stripe, blocks := fmt.Sprint(b.ID, "/", b.rng.Uint64()), append(data, make([]byte, (end-written)*cellSize)...)
+		for c := first; c < end; c += blockCells {
+			b.stripes.blocks.Store(stripeBlock{stripe, position(c)}, blocks[(c-first)*cellSize:][:extent.BlockSize])
+		}
+		b.txn.WriteCold(id, position(first), uint64(len(data)), stripe, extent.Sum(blocks, nil), b.txn.Mark)
 	}
 }
 
@@ -270,7 +276,7 @@ func (g *Group) Release(s *store.Store) error {
 	ids := g.states[g.committed].ids()
 	id := ids[g.rng.IntN(len(ids))]
 	l := g.states[max(g.committed-g.rng.IntN(4), 0)][id]
-	release := store.Release{Layer: id, Stripe: fmt.Sprint(g.ID, "/", g.rng.Uint64())}
+	release := extent.Release{Layer: id, Stripe: fmt.Sprint(g.ID, "/", g.rng.Uint64())}
 	first := g.rng.IntN(cells/blockCells) * blockCells
 	for c := first; l != nil && c < min(first+40*blockCells, cells); c += blockCells {
 		// The stripe has what was written, even if a truncation has since cut the block.
@@ -288,7 +294,7 @@ func (g *Group) Release(s *store.Store) error {
 			}
 		}
 	}
-	return s.Release(g.ID, []store.Release{release})
+	return s.Release(g.ID, extent.Version{}, []extent.Release{release})
 }
 
 // Stripes is a cold tier in memory.
