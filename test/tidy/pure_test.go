@@ -19,7 +19,7 @@ var clocks = map[string]bool{
 
 // pure reports whether a package holds decisions only: docs/internals/architecture.md, "Source tree".
 func pure(pkg string) bool {
-	return within(pkg, "internal/master/meta", "internal/chunkserver/replication") && !support(pkg)
+	return within(pkg, "internal/master/meta", "internal/chunkserver/replication", "internal/chunkserver/replica/protocol") && !support(pkg)
 }
 
 // pureMayImport reports whether a pure package may import a package of this module. The parts of
@@ -27,6 +27,9 @@ func pure(pkg string) bool {
 func pureMayImport(pkg, target string) bool {
 	const meta = "internal/master/meta"
 	if within(pkg, meta+"/namespace") && within(target, meta+"/namespace") {
+		return true
+	}
+	if within(pkg, "internal/chunkserver/replica") && within(target, "internal/chunkserver/store/extent", "internal/chunkserver/store/coding") {
 		return true
 	}
 	return slices.Contains([]string{".", "report", "internal/wire", "internal/sys/acl", meta + "/key"}, target) || pkg == meta && within(target, meta)
