@@ -63,6 +63,10 @@ var ciStages = []stage{
 		flags: "-from=61023 -runs=8 -shorten=false", // Together these seeds draw every feature, and all faults but one.
 	},
 	{
+		name: "group", subject: "new seeds of the simulation of one placement group", budget: 2 * time.Minute,
+		packages: "./test/groupsim", flags: "-run=TestRandomSchedules -from=0", short: "-for=1m", long: "-seeds=100000", noRepeat: true,
+	},
+	{
 		name: "released", subject: "a stored cluster of each release, and the upgrade from the latest release", budget: 7 * time.Minute,
 		packages: "./test/released", flags: integration + " -short -parallel=4", setup: systemPackages,
 	},
@@ -251,6 +255,14 @@ var longStages = []stage{
 	{
 		name: "store-crash", subject: "the versioned store against its model, with crashes, damage and real power losses", budget: 10 * time.Minute,
 		packages: "./internal/chunkserver/store", env: "ASHLAR_CRASH_SEEDS=4", longEnv: "ASHLAR_CRASH_SEEDS=40", setup: systemPackages, noRepeat: true,
+	},
+	{
+		name: "group-rules", subject: "each broken rule of the replication fails a seed, and 1,000 single failures have no effect", budget: 4 * time.Minute,
+		packages: "./test/groupsim", flags: "-run=BrokenRule|SingleFailure -mutants -seeds=2000", noRepeat: true,
+	},
+	{
+		name: "takeover", subject: "all takeovers of two and three replicas after a few operations and faults", budget: 3 * time.Minute,
+		packages: "./test/model/takeover", short: "-faults2=2 -faults3=1", long: "-faults2=3 -faults3=2", noRepeat: true,
 	},
 	{
 		name: "backup-peers", subject: "backups to Ashlar's S3, to SeaweedFS, and from the console to MinIO with a private CA", budget: 3 * time.Minute,
