@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	// retryPause is the time between two attempts of a failed request, takeover or resynchronization.
+	// retryPause is the time between two attempts of a failed request or takeover.
 	retryPause = 200 * time.Millisecond
+	// resyncPauseMax bounds the pause after a failed resynchronization, which doubles. Each attempt repeats the comparison.
+	resyncPauseMax = 10 * time.Second
 	// markDelay is the time after an operation until the replicas learn that it is committed.
 	markDelay = 100 * time.Millisecond
 )
@@ -66,6 +68,7 @@ type replicaError struct {
 func (e *replicaError) Error() string {
 	return fmt.Sprintf("the replica on disk %d: %v", e.disk, e.err)
 }
+
 func (e *replicaError) Unwrap() error { return e.err }
 
 func newTerm(r *Replica, config ashlar.Group) *term {
@@ -81,9 +84,12 @@ func (t *term) run() {
 	}
 	for _, disk := range members(t.config, ashlar.Syncing) {
 		t.Scheduler.Go(func() {
-			if t.retry(t.ctx, func() error { return t.resynchronize(disk) }) {
-				t.report(Synced, disk, nil)
+			for pause := retryPause; t.resynchronize(disk) != nil; pause = min(2*pause, resyncPauseMax) {
+				if !t.sleep(t.ctx, pause) {
+					return
+				}
 			}
+			t.report(Synced, disk, nil)
 		})
 	}
 }
