@@ -68,11 +68,10 @@ func (s *sim) background(f func()) {
 // request sends attempts to the primary until one gets a final answer, or until some have failed.
 func (s *sim) request(attempts int, attempt func(p *process, epoch ashlar.Epoch, retry bool) error) (err error) {
 	for i, pause := 0, 5*time.Millisecond; i < attempts; i, pause = i+1, min(2*pause, time.Second) {
-		// A client learns of a new epoch only now and then, unless a request fails.
-		if i > 0 || s.rng.IntN(4) > 0 || s.known.Epoch == 0 {
-			s.known = s.masters.group
+		group := s.masters.group
+		if i == 0 && attempts > 1 && s.masters.former.Epoch != 0 && s.rng.IntN(1000) < 5*s.knobs.stale {
+			group = s.masters.former
 		}
-		group := s.known
 		err = s.call(context.Background(), nil, s.nodes[group.Members[group.Primary()].Disk-1], func(p *process) error { return attempt(p, group.Epoch, i > 0) })
 		if !again(err) {
 			break
@@ -135,7 +134,7 @@ func (s *sim) newSession() *session {
 // endSessions ends all requests, as a restore of the masters does. The files whose layers were changing are given up.
 func (s *sim) endSessions() {
 	s.clients.kill()
-	s.clients, s.running, s.known = &owner{k: s.kernel}, 0, ashlar.Group{}
+	s.clients, s.running, s.masters.former = &owner{k: s.kernel}, 0, ashlar.Group{}
 	s.files = slices.DeleteFunc(s.files, func(f *file) bool { return f.busy })
 	for i := range s.sessions {
 		s.sessions[i] = s.newSession()

@@ -13,6 +13,8 @@ import (
 type masters struct {
 	*sim
 	group ashlar.Group
+	// former is the last configuration of the previous primary. Some clients still try it.
+	former ashlar.Group
 	// upToDate has the replicas outside the in-sync set that have missed no change.
 	upToDate []ashlar.DiskID
 	// leaving has the replicas that new ones replace, and replaced those that have left but still have their data.
@@ -47,6 +49,9 @@ func (m *masters) primary() *node { return m.members(ashlar.InSync)[0] }
 
 // set moves a replica to the end of the group with a state, or removes it if that is 0. It starts a new epoch.
 func (m *masters) set(n *node, state ashlar.MemberState) {
+	if p := m.group.Primary(); p >= 0 && m.group.Members[p].Disk == n.id {
+		m.former = m.group
+	}
 	m.group.Members = slices.DeleteFunc(slices.Clone(m.group.Members), func(member ashlar.Member) bool { return member.Disk == n.id })
 	if state != 0 {
 		m.group.Members = append(m.group.Members, ashlar.Member{Disk: n.id, State: state})
@@ -321,8 +326,8 @@ func (m *masters) rollBack(n *node) {
 	for _, other := range m.nodes {
 		m.stop(other)
 	}
-	m.endSessions()
-	if m.force(n); n.proc != nil {
+	m.force(n)
+	if m.endSessions(); n.proc != nil {
 		m.group.Epoch = n.joined + 1
 		m.counts.Rollbacks++
 	}

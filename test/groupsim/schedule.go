@@ -80,7 +80,7 @@ var (
 )
 
 // Disks are numbered from 1, and disk 0 is the primary. Files, cells and blocks are numbered from 0. Times are
-// milliseconds, and a pause of 0 lasts until the step "start". A fault with calls strikes after that many calls of the disk.
+// milliseconds, and a pause of 0 lasts until the step "start". A step with calls happens after that many calls of the disk.
 var kinds = []kind{
 	{"write", false, 400, args(aFile, aCell, cells, attempts), func(s *sim, a [4]int) { s.write(s.file(a[0]), a[1], a[2], false, cmp.Or(a[3], never)) }},
 	{"zero", false, 40, args(aFile, aCell, cells, attempts), func(s *sim, a [4]int) { s.write(s.file(a[0]), a[1], a[2], true, cmp.Or(a[3], never)) }},
@@ -94,7 +94,7 @@ var kinds = []kind{
 		}
 	}},
 	{"merge", false, 90, nil, func(s *sim, _ [4]int) { s.merge() }},
-	{"expire", false, 20, nil, func(s *sim, _ [4]int) { s.expire() }},
+	{"expire", false, 20, args(disk, oneOf(0, 0, 0, 1, 3)), func(s *sim, a [4]int) { s.trap(s.node(a[0]), a[1], s.expire) }},
 	{"create", false, 6, nil, func(s *sim, _ [4]int) {
 		if len(s.files) < filesMax {
 			s.create()
@@ -137,7 +137,7 @@ var kinds = []kind{
 		})
 	}},
 	{"shut-down", true, 6, args(disk, pause), func(s *sim, a [4]int) { s.shutDown(s.node(a[0]), a[1]) }},
-	{"cut-off", true, 14, args(disk, pause, oneOf(1, 2, 3, 4, 5, 6, 7, 7)), func(s *sim, a [4]int) { s.cutOff(s.node(a[0]), ms(a[1]), a[2]) }},
+	{"cut-off", true, 24, args(disk, pause, oneOf(1, 2, 3, 4, 4, 4, 4, 5, 6, 7, 7)), func(s *sim, a [4]int) { s.cutOff(s.node(a[0]), ms(a[1]), a[2]) }},
 	{"congest", true, 6, args(pause), func(s *sim, a [4]int) { s.congested = s.now + ms(a[0]) }},
 	{"damage", true, 30, args(disk, aFile, aBlock, below(misplaced+1)), func(s *sim, a [4]int) { s.damage(s.node(a[0]), s.file(a[1]), a[2], a[3]) }},
 	{"damage-others", true, 10, args(disk, aFile, aBlock), func(s *sim, a [4]int) {
@@ -150,7 +150,10 @@ var kinds = []kind{
 	{"damage-sums", true, 2, args(disk, oneOf(1, 2)), func(s *sim, a [4]int) { s.damageSums(s.node(a[0]), a[1]) }},
 	{"damage-journal", true, 5, args(disk), func(s *sim, a [4]int) { s.damageJournal(s.node(a[0])) }},
 	{"lose-files", true, 8, args(disk, pause, below(wholeJournal+1)), func(s *sim, a [4]int) { s.down(s.node(a[0]), a[1], func(n *node) { s.loseFiles(n, a[2]) }) }},
-	{"fill", true, 8, args(disk, oneOf(0, 260, 300, 530, 1040, 1100)), func(s *sim, a [4]int) { s.fill(s.node(a[0]), a[1]) }},
+	{"fill", true, 8, args(disk, oneOf(0, 260, 300, 530, 1040, 1100), calls), func(s *sim, a [4]int) {
+		n := s.node(a[0])
+		s.trap(n, a[2], func() { s.fill(n, a[1]) })
+	}},
 	{"restore", true, 8, args(disk, pause), func(s *sim, a [4]int) { s.down(s.node(a[0]), a[1], s.restore) }},
 	{"replace", true, 6, args(disk), func(s *sim, a [4]int) { s.replace(s.node(a[0])) }},
 	{"destroy", true, 3, args(disk), func(s *sim, a [4]int) { s.destroy(s.node(a[0])) }},

@@ -74,7 +74,6 @@ type sim struct {
 	world, clients *owner
 	congested      time.Duration
 
-	known       ashlar.Group
 	sessions    [sessionCount]*session
 	lastSession ashlar.SessionID
 	fenced      map[ashlar.SessionID]bool

@@ -16,6 +16,8 @@ const (
 	retryPause = 200 * time.Millisecond
 	// resyncPauseMax bounds the pause after a failed resynchronization, which doubles. Each attempt repeats the comparison.
 	resyncPauseMax = 10 * time.Second
+	// configureWait is about the time that a replica has to learn of its group.
+	configureWait = 2 * time.Second
 	// markDelay is the time after an operation until the replicas learn that it is committed.
 	markDelay = 100 * time.Millisecond
 )
@@ -167,7 +169,12 @@ func (t *term) open(ctx context.Context, disk ashlar.DiskID) (*peer, error) {
 	p := &peer{disk: disk, link: protocol.Link{Epoch: t.config.Epoch, Attempt: t.attempts}}
 	t.mu.Unlock()
 	p.ctx, p.cancel = context.WithCancel(ctx)
-	reply, err := t.call(p, &protocol.Open{Config: t.config, Attempt: p.link.Attempt})
+	request := &protocol.Open{Config: t.config, Attempt: p.link.Attempt}
+	reply, err := t.call(p, request)
+	// The masters may tell a new replica about its group later than the primary.
+	for pause := time.Millisecond; errors.Is(err, ashlar.NotReady) && pause < configureWait && t.sleep(p.ctx, pause); pause *= 2 {
+		reply, err = t.call(p, request)
+	}
 	if err != nil {
 		p.cancel()
 		return nil, err

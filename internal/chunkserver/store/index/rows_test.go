@@ -2,6 +2,7 @@ package index
 
 import (
 	"errors"
+	"math/rand/v2"
 	"reflect"
 	"testing"
 
@@ -53,7 +54,7 @@ func FuzzDecodedRowsEncodeToTheSameRows(f *testing.F) {
 
 func TestAnotherFormatVersionIsNamed(t *testing.T) {
 	mem := vfs.NewMem()
-	c := Config{Engine: sortedtest.Engine{}, Places: [2]Place{{FS: mem, Dir: "/0"}, {FS: mem, Dir: "/1"}}, Archive: Place{FS: mem, Dir: "/archive"}}
+	c := Config{Engine: sortedtest.Engine{}, Places: [2]Place{{FS: mem, Dir: "/0"}, {FS: mem, Dir: "/1"}}, Archive: Place{FS: mem, Dir: "/archive"}, Random: rand.Uint64}
 	x, err := Create(c)
 	if err == nil {
 		err = x.rows.apply(x.rows.next(), []sorted.Op{{Key: []byte{tableRoot}, Value: []byte{FormatVersion + 1}}})
