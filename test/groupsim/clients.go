@@ -107,6 +107,7 @@ func (s *sim) answered(p *process, err error) bool {
 func (s *sim) accepted() {
 	s.counts.Accepted++
 	s.loss = 0
+	clear(s.versions) // the receipts may be lost too
 	w := &write{value: anything, invoked: s.tick(), replied: true}
 	s.eachCell(func(c *cell) {
 		c.lose(true)

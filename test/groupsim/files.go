@@ -64,33 +64,28 @@ func (s *sim) file(i int) *file {
 	return s.files[i%len(s.files)]
 }
 
-// changeLayers repeats a request of the masters until it succeeds. It calls then at the first success.
-func (s *sim) changeLayers(request func(*replica.Replica, ashlar.Epoch) error, then func(start int)) {
+// changeLayers repeats a request of the masters until they get a reply that it has succeeded, and then calls then.
+func (s *sim) changeLayers(request func(*replica.Replica, ashlar.Epoch) error, then func()) {
 	s.background(func() {
-		start, succeeded := s.tick(), false
-		for !succeeded {
-			_ = s.request(never, func(p *process, epoch ashlar.Epoch, _ bool) error {
-				err := request(p.replica, epoch)
-				switch kind := ashlar.KindOf(err); {
-				case !s.answered(p, err) || succeeded:
-				case kind == ashlar.NoSpace && s.counts.filled:
-					return ashlar.Busy
-				case err != nil && (kind != ashlar.Invalid || s.counts.Accepted == 0):
-					s.fail("a layer operation has failed: %v", err)
-				default:
-					succeeded = true
-					then(start)
-				}
-				return err
-			})
-		}
+		_ = s.request(never, func(p *process, epoch ashlar.Epoch, _ bool) error {
+			err := request(p.replica, epoch)
+			switch kind := ashlar.KindOf(err); {
+			case !s.answered(p, err):
+			case kind == ashlar.NoSpace && s.counts.filled:
+				return ashlar.Busy
+			case err != nil && (kind != ashlar.Invalid || s.counts.Accepted == 0):
+				s.fail("a layer operation has failed: %v", err)
+			}
+			return err
+		})
+		then()
 	})
 }
 
 // cut gives a file a new address. The writes to the old one have ended by then (I-10).
 func (s *sim) cut(f *file, c protocol.Cut, address replica.Address, then func(now int)) {
 	c.Layer, c.Generation, f.busy = f.address.Layer, f.address.Generation+1, true
-	s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Cut(epoch, c) }, func(int) {
+	s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Cut(epoch, c) }, func() {
 		s.logf("cut %+v", c)
 		now := s.tick()
 		for _, w := range f.writes {
@@ -147,7 +142,7 @@ func (s *sim) delete(f *file) {
 
 func (s *sim) deleteLayer(id ashlar.LayerID) {
 	s.layers[id].merging, s.layers[id].deleting = true, true
-	s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Delete(epoch, []ashlar.LayerID{id}) }, func(int) {
+	s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Delete(epoch, []ashlar.LayerID{id}) }, func() {
 		s.logf("deleted layer %d", id)
 		delete(s.layers, id)
 	})
@@ -165,7 +160,7 @@ func (s *sim) merge() {
 		case len(children) == 1 && !s.layers[children[0]].merging:
 			upper := s.layers[children[0]]
 			lower.merging, upper.merging = true, true
-			s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Merge(epoch, id, children[0]) }, func(int) {
+			s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Merge(epoch, id, children[0]) }, func() {
 				s.logf("merged layer %d into %d", id, children[0])
 				s.counts.Merges++
 				upper.parent, upper.merging = lower.parent, false

@@ -1,6 +1,7 @@
 package groupsim
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -64,7 +65,7 @@ func (s *sim) dump(p *process) string {
 }
 
 // blocks returns the blocks that a disk references, and whether it has them intact.
-func (s *sim) blocks(p *process, verify bool) map[identity]bool {
+func (s *sim) blocks(p *process) map[identity]bool {
 	all := map[identity]bool{}
 	s.eachLayer(p, func(id ashlar.LayerID, list extent.List) {
 		var blocks []extent.Block
@@ -73,9 +74,7 @@ func (s *sim) blocks(p *process, verify bool) map[identity]bool {
 				blocks = append(blocks, extent.Block{Position: at, Version: e.Version})
 			}
 		}
-		if verify {
-			_ = p.disk.Fetch(id, blocks)
-		}
+		_ = p.disk.Fetch(id, blocks)
 		for _, b := range blocks {
 			all[identity{b.Position, b.Version}] = all[identity{b.Position, b.Version}] || b.Data != nil
 		}
@@ -114,12 +113,12 @@ func (s *sim) committing(p *process, e replica.Edit) func() {
 	default:
 		primary = nil
 	}
-	if primary == nil || s.counts.Accepted > 0 {
+	if primary == nil {
 		return func() {}
 	}
-	before := s.blocks(p, true)
+	before := s.blocks(p)
 	return func() {
-		after := s.blocks(p, true)
+		after := s.blocks(p)
 		maps.DeleteFunc(before, func(id identity, intact bool) bool { return !intact || after[id] })
 		s.eachLayer(primary, func(layer ashlar.LayerID, list extent.List) {
 			if _, deletes := s.current.request.(*protocol.Apply); deletes && (s.layers[layer] == nil || s.layers[layer].deleting) {
@@ -159,10 +158,7 @@ func (t *task) handles() any {
 
 func sortedIdentities(blocks map[identity]bool) []identity {
 	return slices.SortedFunc(maps.Keys(blocks), func(a, b identity) int {
-		if a.version == b.version {
-			return int(a.position) - int(b.position)
-		}
-		return a.version.Compare(b.version)
+		return cmp.Or(a.version.Compare(b.version), cmp.Compare(a.position, b.position))
 	})
 }
 
@@ -173,7 +169,7 @@ func (s *sim) checkFirstApplication(p *process, stored string) {
 	if !slices.Contains(s.versions[key], v) {
 		s.versions[key] = append(s.versions[key], v)
 	}
-	if len(s.versions[key]) == 1 || s.current.request != nil || s.counts.Accepted > 0 {
+	if len(s.versions[key]) == 1 || s.current.request != nil {
 		return
 	}
 	s.eachLayer(p, func(_ ashlar.LayerID, list extent.List) {
@@ -217,14 +213,14 @@ func (s *sim) reachable() (disks []*process) {
 // unreadable checks that no reachable disk has the blocks that a read has failed on. That is certain only
 // if nothing has happened meanwhile.
 func (s *sim) unreadable(p *process, f *file, positions []uint64, certain bool) {
-	if s.counts.Unreadable += len(positions); !s.counts.damaged && s.counts.Accepted == 0 {
+	if s.counts.Unreadable += len(positions); !s.counts.damaged && !f.unsure {
 		s.fail("blocks of layer %d are unreadable without any damage", f.address.Layer)
 	}
 	f.lost = cellAt(positions[0])/blockCells + 1
 	for _, at := range positions {
 		visible, _ := p.disk.Visible(extent.Span{Layer: f.address.Layer, Start: at, End: at + extent.BlockSize})
 		for _, other := range s.reachable() {
-			if certain && len(visible) > 0 && s.blocks(other, true)[identity{at, visible[0].Version}] {
+			if certain && len(visible) > 0 && s.blocks(other)[identity{at, visible[0].Version}] {
 				s.fail("position %x of layer %d is unreadable, but disk %d has it", at, f.address.Layer, other.node.id)
 			}
 		}
@@ -236,7 +232,7 @@ func (s *sim) checkUnneeded(primary *process, n *node) {
 	if n.proc == nil {
 		return
 	}
-	own, other := s.blocks(primary, true), s.blocks(n.proc, true)
+	own, other := s.blocks(primary), s.blocks(n.proc)
 	for _, id := range sortedIdentities(own) {
 		if !own[id] && other[id] {
 			s.fail("disk %d lacks version %s of position %x, which disk %d has", primary.node.id, describe(id.version), id.position, n.id)

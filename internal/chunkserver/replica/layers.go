@@ -84,6 +84,16 @@ func (r *Replica) Cut(epoch ashlar.Epoch, c protocol.Cut) error {
 		if err != nil || removed {
 			return nil, err
 		}
+		// A child can exist after an accepted loss. Its generation must not go back.
+		var children []ashlar.LayerID
+		for _, id := range c.Children {
+			if child, err := t.Disk.Layer(id); err != nil {
+				return nil, err
+			} else if child.Family == 0 {
+				children = append(children, id)
+			}
+		}
+		c.Children = children
 		changes := c.Changes(record)
 		if len(c.Zeros) == 0 && len(changes) > 0 { // a truncation frees space
 			err = t.checkRoom(changes, true)

@@ -235,6 +235,20 @@ func TestASyncingReplicaRemembersNoLayerOperations(t *testing.T) {
 	})
 }
 
+// I-10
+func TestALateFreezeKeepsTheGenerationOfAChild(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.configure(ashlar.InSync, ashlar.Offline)
+		epoch, primary := c.address(2).Epoch, c.replicas[0]
+		must(t, primary.Cut(epoch, protocol.Cut{Layer: 2, Generation: 2}))
+		must(t, primary.Cut(epoch, protocol.Cut{Layer: 1, Generation: 2, Children: []ashlar.LayerID{2}}))
+		if err := c.write(2, 0, []byte{1}); !errors.Is(err, ashlar.WrongGeneration) {
+			t.Fatalf("a write of generation 1 returns %v", err)
+		}
+	})
+}
+
 func TestRefusedRequestsChangeNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
