@@ -33,7 +33,7 @@ var mutants = []struct{ name, file, right, wrong string }{
 	},
 	{
 		"5 a resynchronization keeps higher versions", "replica/protocol/runs.go",
-		"if !same(a, b) &&", "if !same(a, b) && (a == nil || b == nil || a.Version.Compare(b.Version) <= 0) &&",
+		"if !same(a, b) {", "if !same(a, b) && (a == nil || b == nil || a.Version.Compare(b.Version) <= 0) {",
 	},
 	{
 		"6 a scrub settles differences without a lock", "replica/scrub.go",

@@ -154,6 +154,7 @@ var kinds = []kind{
 		n := s.node(a[0])
 		s.trap(n, a[2], func() { s.fill(n, a[1]) })
 	}},
+	{"tier-down", true, 8, args(below(2)), func(s *sim, a [4]int) { s.tier.down = a[0] != 0 }},
 	{"restore", true, 8, args(disk, pause), func(s *sim, a [4]int) { s.down(s.node(a[0]), a[1], s.restore) }},
 	{"replace", true, 6, args(disk), func(s *sim, a [4]int) { s.replace(s.node(a[0])) }},
 	{"destroy", true, 3, args(disk), func(s *sim, a [4]int) { s.destroy(s.node(a[0])) }},
@@ -161,7 +162,6 @@ var kinds = []kind{
 	{"roll-back", true, 2, args(disk), func(s *sim, a [4]int) { s.masters.rollBack(s.node(a[0])) }},
 
 	{"start", false, 0, args(disk), func(s *sim, a [4]int) { s.start(s.node(a[0])) }},
-	{"tier-down", true, 0, args(below(2)), func(s *sim, a [4]int) { s.tier.down = a[0] != 0 }},
 	{"wait", false, 0, nil, func(*sim, [4]int) {}},
 	{"diverge", true, 0, args(disk, aFile, aBlock), func(s *sim, a [4]int) { s.diverge(s.node(a[0]), s.file(a[1]), a[2]) }},
 	// The next step follows when all requests have ended, and all running replicas are in sync.

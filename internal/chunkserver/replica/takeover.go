@@ -39,7 +39,7 @@ func (t *term) takeOver() (err error) {
 		states = append(states, p.state)
 	}
 	join := protocol.Join{Mark: protocol.NewTerm(t.config.Epoch, t.Scheduler.Random(), states), Loss: protocol.Loss(t.config.Epoch, t.Disk.Life(), states), Results: t.cloneResults()}
-	join.Results.Evict(t.Limits.Results)
+	join.Results.Evict(t.Limits.Results, own.state.Stable)
 	// The primary is durable first, so that no replica has a term whose state can still change.
 	if err := t.join(own, join); err != nil {
 		return err

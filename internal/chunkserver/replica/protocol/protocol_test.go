@@ -31,18 +31,19 @@ func TestTheCommonMarkIsTheLastThatBothReplicasWereInSyncAt(t *testing.T) {
 	}
 }
 
-func TestARetryOfAnEvictedWriteIsUnknown(t *testing.T) {
+func TestOnlyStableSessionsAreEvictedAndTheirRetriesAreUnknown(t *testing.T) {
 	var results Results
 	for session := range uint64(3) {
 		results.Add(Receipt{Session: ashlar.SessionID(3 - session), Seq: 5, Lowest: 4}, version(1, session))
 	}
-	results.Evict(4)
+	results.Evict(0, version(1, 0))
 	for _, test := range []struct {
 		receipt Receipt
 		retry   bool
 		want    Outcome
 	}{
 		{Receipt{Session: 1, Seq: 5}, true, Applied},
+		{Receipt{Session: 2, Seq: 5}, true, Applied},
 		{Receipt{Session: 1, Seq: 4}, true, NotApplied},
 		{Receipt{Session: 1, Seq: 3}, false, Unknown},
 		{Receipt{Session: 3, Seq: 5}, true, Unknown},

@@ -138,11 +138,14 @@ func (t *Results) Len() (n int) {
 
 // Evict removes the sessions that have been idle longest, until Len is within a limit. Only a takeover may
 // do that: a late first attempt would look like a new write, but it names an earlier epoch.
-func (t *Results) Evict(limit int) {
+//
+// It keeps the sessions that have written after the stable mark. Another replica may yet roll those writes forward, and needs their receipts.
+func (t *Results) Evict(limit int, stable extent.Version) {
+	stable.Nonce = 0
 	ids := slices.SortedFunc(maps.Keys(t.sessions), func(a, b ashlar.SessionID) int {
 		return cmp.Or(t.sessions[a].used.Compare(t.sessions[b].used), cmp.Compare(a, b))
 	})
-	for n := t.Len(); n > limit; ids = ids[1:] {
+	for n := t.Len(); n > limit && t.sessions[ids[0]].used.Compare(stable) <= 0; ids = ids[1:] {
 		n -= 1 + len(t.sessions[ids[0]].writes)
 		t.evicted = max(t.evicted, ids[0])
 		delete(t.sessions, ids[0])

@@ -160,16 +160,30 @@ func Highest(own, other extent.List) extent.List {
 // ascending order. A PutData has up to 1 MiB. Its span ends where its bytes end, and it has no Data yet.
 func Rewrite(own extent.List, want *Piece) (changes []Change) {
 	var spans []extent.Span
-	eachPair(own, want.Runs, func(start, end uint64, a, b *extent.Extent) {
-		// Only a release replaces a disk's own bytes by a stripe, because it has just verified the stripe.
-		if !same(a, b) && (a == nil || b == nil || a.Version != b.Version || a.Kind != extent.Data || b.Kind != extent.Cold) {
+	runs := keepLocal(own, want.Runs)
+	eachPair(own, runs, func(start, end uint64, a, b *extent.Extent) {
+		if !same(a, b) {
 			spans = append(spans, extent.Span{Layer: want.Layer, Start: extent.RoundDown(start), End: extent.RoundUp(end)})
 		}
 	})
 	for _, span := range Union(spans) {
-		changes = AppendWrites(changes, span, want.Runs)
+		changes = AppendWrites(changes, span, runs)
 	}
 	return changes
+}
+
+// keepLocal returns wanted runs in which the blocks that a disk has itself are not cold. Only a release may
+// replace those by a stripe, because it has just verified the stripe (I-16).
+func keepLocal(own, want extent.List) extent.List {
+	var local extent.List
+	eachPair(own, want, func(start, end uint64, a, b *extent.Extent) {
+		if a != nil && b != nil && a.Version == b.Version && a.Kind == extent.Data && b.Kind == extent.Cold {
+			run := b.Slice(start, extent.RoundUp(end))
+			run.Kind = extent.Data
+			local = AppendRun(local, run)
+		}
+	})
+	return local.Over(want)
 }
 
 // AppendWrites appends the changes that give whole blocks their runs, whatever the blocks have now.
@@ -238,7 +252,7 @@ func Moves(from *Piece, runs extent.List, to ashlar.LayerID) (moves []extent.Mov
 		if a == nil || b == nil || from.Layer == to || a.Version != b.Version || a.Kind == extent.Zero || b.Kind == extent.Zero {
 			return
 		}
-		for end = extent.RoundDown(end); start < end; start = chunkEnd(start) {
+		for end = min(extent.RoundUp(end), extent.RoundDown(a.End)); start < end; start = chunkEnd(start) {
 			moves = append(moves, extent.Move{Span: extent.Span{Layer: from.Layer, Start: start, End: min(end, chunkEnd(start))}, Version: a.Version, To: to})
 		}
 	})
