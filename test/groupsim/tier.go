@@ -46,7 +46,7 @@ func (s *sim) release(block, n int) {
 		var releases []extent.Release
 		s.eachLayer(p, func(id ashlar.LayerID, list extent.List) {
 			s.tier.created++
-			r, stripe := extent.Release{Layer: id, Stripe: fmt.Sprint(s.tier.created)}, map[uint64][]byte{}
+			r, stripe := extent.Release{Layer: id, Stripe: fmt.Sprintf("%04d", s.tier.created)}, map[uint64][]byte{}
 			for i := block; i < min(block+n, fileCells/blockCells); i++ {
 				at := position(i * blockCells)
 				for _, e := range list.Overlapping(at, at+1) {

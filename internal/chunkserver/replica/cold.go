@@ -10,7 +10,7 @@ import (
 )
 
 // Release makes blocks cold on all replicas, as far as they still have the named versions (I-18). After an
-// error, some replicas may reference the stripes.
+// error, some replicas may reference the stripes. The name of a later stripe must sort higher.
 func (r *Replica) Release(epoch ashlar.Epoch, releases []extent.Release) error {
 	if err := extent.CheckReleases(releases); err != nil || len(releases) == 0 {
 		return err

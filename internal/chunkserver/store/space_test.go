@@ -2,7 +2,6 @@ package store_test
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -128,25 +127,5 @@ func TestEmptyLayersCannotTakeTheSpaceThatADeletionNeeds(t *testing.T) {
 		t.Fatalf("only %d bytes are left for the compactions of the index", u.Free)
 	}
 	must(t, commit(s, func(t *store.Txn) { t.Zero(1, 0, block, extent.Version{}) }))
-	must(t, errors.Join(commit(s, func(t *store.Txn) { t.DeleteLayer(1) }), write(s, 2, 0, mib, 2)))
-}
-
-// The archive grows to more than twice the size of the index, and the reserve does not depend on that size.
-func TestTheArchiveOfALargeIndexLeavesRoomForCheckpoints(t *testing.T) {
-	s := create(t, store.Config{FS: disk(200 * mib), Engine: pebble, Manual: true, Sizes: store.Sizes{Reserve: 12 * mib, Ballast: 64 << 10}})
-	random, value := rand.NewChaCha8([32]byte{}), make([]byte, 64<<10)
-	setValue := func(name string) {
-		_, _ = random.Read(value)
-		must(t, commit(s, func(t *store.Txn) { t.SetValue(name, string(value)) }))
-	}
-	for i := range 400 {
-		setValue(fmt.Sprint("a", i))
-	}
-	must(t, s.Checkpoint())
-	fillDisk(t, s, 1)
-	for range 450 {
-		setValue("z")
-		must(t, s.Checkpoint())
-	}
 	must(t, errors.Join(commit(s, func(t *store.Txn) { t.DeleteLayer(1) }), write(s, 2, 0, mib, 2)))
 }

@@ -160,7 +160,7 @@ func Highest(own, other extent.List) extent.List {
 // ascending order. A PutData has up to 1 MiB. Its span ends where its bytes end, and it has no Data yet.
 func Rewrite(own extent.List, want *Piece) (changes []Change) {
 	var spans []extent.Span
-	runs := keepLocal(own, want.Runs)
+	runs := keepPlaces(own, want.Runs)
 	eachPair(own, runs, func(start, end uint64, a, b *extent.Extent) {
 		if !same(a, b) {
 			spans = append(spans, extent.Span{Layer: want.Layer, Start: extent.RoundDown(start), End: extent.RoundUp(end)})
@@ -172,18 +172,18 @@ func Rewrite(own extent.List, want *Piece) (changes []Change) {
 	return changes
 }
 
-// keepLocal returns wanted runs in which the blocks that a disk has itself are not cold. Only a release may
-// replace those by a stripe, because it has just verified the stripe (I-16).
-func keepLocal(own, want extent.List) extent.List {
-	var local extent.List
+// keepPlaces returns wanted runs in which a disk keeps the blocks that it has itself, or in a later stripe.
+// Only a release may replace those, because it has just verified its stripe (I-16).
+func keepPlaces(own, want extent.List) extent.List {
+	var kept extent.List
 	eachPair(own, want, func(start, end uint64, a, b *extent.Extent) {
-		if a != nil && b != nil && a.Version == b.Version && a.Kind == extent.Data && b.Kind == extent.Cold {
+		if a != nil && b != nil && a.Version == b.Version && b.Kind == extent.Cold && (a.Kind == extent.Data || a.Stripe > b.Stripe) {
 			run := b.Slice(start, extent.RoundUp(end))
-			run.Kind = extent.Data
-			local = AppendRun(local, run)
+			run.Kind, run.Stripe = a.Kind, a.Stripe
+			kept = AppendRun(kept, run)
 		}
 	})
-	return local.Over(want)
+	return kept.Over(want)
 }
 
 // AppendWrites appends the changes that give whole blocks their runs, whatever the blocks have now.
