@@ -232,6 +232,9 @@ func (s *sim) checkUnneeded(primary *process, n *node) {
 	if n.proc == nil {
 		return
 	}
+	// A stripe has its blocks even while it is unreachable.
+	defer func(down bool) { s.tier.down = down }(s.tier.down)
+	s.tier.down = false
 	own, other := s.blocks(primary), s.blocks(n.proc)
 	for _, id := range sortedIdentities(own) {
 		if !own[id] && other[id] {
