@@ -78,6 +78,19 @@ func (s *Store) checkpoint(change func(*index.Root)) error {
 	return nil
 }
 
+// commitUnjournaled commits a batch whose changes no replay repeats. The journal then names the commit, so
+// that a start notices if the index has lost it.
+func (s *Store) commitUnjournaled(b *batch.Batch) error {
+	if err := b.Commit(); err != nil {
+		return s.fail(err)
+	}
+	_, end, err := s.journal.Append(checkpointed{s.index.Commits()}.append(nil))
+	if err == nil {
+		err = s.journal.Flush(end)
+	}
+	return s.fail(err)
+}
+
 // switchMemtables freezes the active memtable between two transactions. It notes in the root where the
 // next one starts, and returns how far the frozen one has filled the segments.
 func (s *Store) switchMemtables(root *index.Root) (spans []segment.Span, err error) {

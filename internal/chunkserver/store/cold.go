@@ -42,7 +42,7 @@ func (s *Store) Release(id ashlar.PGID, mark extent.Version, releases []extent.R
 			}
 		}
 		b.AddChanges(serial, sortedChanges(listed), extent.Version{})
-		return s.fail(b.Commit())
+		return s.commitUnjournaled(b)
 	})
 }
 

@@ -328,3 +328,22 @@ func TestARestoredIndexDoesNotVouchForALostJournal(t *testing.T) {
 		t.Fatal("the store has lost a synced write, but is complete")
 	}
 }
+
+func TestAnIndexThatHasLostAMoveIsIncomplete(t *testing.T) {
+	mem := disk(200 * mib)
+	c := store.Config{FS: mem, Dir: dir, Engine: sortedtest.Engine{}, Manual: true}
+	s := create(t, c)
+	must(t, errors.Join(write(s, 1, 0, block, 1), write(s, 2, block, block, 2)))
+	must(t, s.Move(1, extent.Version{}, []extent.Move{{Span: extent.Span{Layer: 1, End: block}, Version: extent.Version{Op: 1}, To: 2}}))
+	s.Abandon()
+	const archive = dir + "/archive/000000000001"
+	info, err := mem.Stat(archive)
+	must(t, err)
+	must(t, errors.Join(mem.Overwrite(archive, []byte("damaged"), info.Size()-block), mem.RemoveAll(dir+"/index-0"), mem.RemoveAll(dir+"/index-1")))
+	s, err = store.Open(c)
+	must(t, err)
+	defer s.Abandon()
+	if s.Incomplete() == "" {
+		t.Fatal("the store has lost a move, but is complete")
+	}
+}

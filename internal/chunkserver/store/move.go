@@ -36,7 +36,7 @@ func (s *Store) Move(id ashlar.PGID, mark extent.Version, moves []extent.Move) e
 			m.apply(layer)
 		}
 		m.AddChanges(m.group, sortedChanges(listed), extent.Version{})
-		return s.fail(m.Commit())
+		return s.commitUnjournaled(m.Batch)
 	})
 }
 
