@@ -235,7 +235,7 @@ func (s *sim) replace(n *node) {
 	}
 }
 
-// destroy removes a disk for good.
+// destroy removes a disk permanently.
 func (s *sim) destroy(n *node) {
 	if s.masters.state(n) != 0 && len(s.nodes) < nodesMax {
 		s.stop(n)

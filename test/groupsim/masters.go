@@ -224,7 +224,7 @@ func (m *masters) force(n *node) {
 	m.accepted()
 }
 
-// ask sends a request to a node unless one is under way, and calls then if it succeeds.
+// ask sends a request to a node unless one is in progress, and calls then if it succeeds.
 func (m *masters) ask(n *node, request func(*process) error, then func()) {
 	if m.asking[n.id] {
 		return

@@ -46,7 +46,7 @@ func (l *link) begin(m *protocol.Copy) (*transfer, error) {
 }
 
 // copy makes this replica equal to pieces of the primary.
-func (l *link) copy(m *protocol.Copy) error {
+func (l *link) copy(m *protocol.Copy, reply *protocol.Reply) error {
 	t, err := l.begin(m)
 	if err != nil {
 		return err
@@ -58,7 +58,13 @@ func (l *link) copy(m *protocol.Copy) error {
 			return err
 		}
 	}
-	return t.apply(changes)
+	return t.apply(slices.DeleteFunc(changes, func(c protocol.Change) bool {
+		postponed := m.Keep && c.Kind == protocol.Erase
+		if postponed {
+			reply.Spans = append(reply.Spans, c.Span)
+		}
+		return postponed
+	}))
 }
 
 // take gives this disk the runs that choose selects from its own and those of a piece, as far as that is possible.

@@ -118,7 +118,7 @@ func (l *link) handle(request protocol.Linked, reply *protocol.Reply) (err error
 	case *protocol.Move:
 		err = l.move(m)
 	case *protocol.Copy:
-		err = l.copy(m)
+		err = l.copy(m, reply)
 	case *protocol.Stripes:
 		var stripes map[string]uint64
 		stripes, err = l.Disk.Stripes()

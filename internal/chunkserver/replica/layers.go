@@ -47,7 +47,7 @@ func (r *Replica) changeLayers(epoch ashlar.Epoch, layers []ashlar.LayerID, plan
 	})
 }
 
-// admit counts the changes of a running layer operation, and returns those of all running and unfinished ones.
+// admit counts the changes of a running layer operation, and returns the total for all running and unfinished operations.
 func (t *term) admit(changes int) (total int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

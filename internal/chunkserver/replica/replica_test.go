@@ -220,6 +220,29 @@ func TestAMissedMergeOfManyExtentsMovesThemInFewRequests(t *testing.T) {
 	})
 }
 
+// An accepted primary can have a block in any layer of its family. I-16
+func TestAResynchronizationErasesTheLastCopyOnlyAfterCopyingIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.configure(ashlar.InSync, ashlar.Offline)
+		data := random(1, mib) // a copy fetches 1 MiB at a time
+		must(t, errors.Join(c.write(1, 0, data), c.write(1, mib, data)))
+		must(t, c.replicas[0].Cut(c.address(1).Epoch, protocol.Cut{Layer: 1, Generation: 2, Children: []ashlar.LayerID{2}}))
+		c.configure(ashlar.Offline, ashlar.Offline)
+		written, _, err := c.stores[0].Scan(1, extent.Whole(1), 10)
+		must(t, err)
+		txn := &store.Txn{Group: 1, Mark: c.replicas[0].State().Mark()}
+		for _, e := range written {
+			txn.Erase(1, e.Start, e.End)
+			txn.MarkMissing(2, e.Start, e.End, e.Version)
+		}
+		must(t, c.stores[0].Commit(txn))
+		c.configure(ashlar.Syncing, ashlar.Offline)
+		c.mustHave(t, 2, 2, mib, data)
+		c.mustHave(t, 2, 1, mib, make([]byte, mib))
+	})
+}
+
 func TestASyncingReplicaRemembersNoLayerOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newCluster(t).replicas[1]

@@ -87,19 +87,22 @@ func (t *term) equalize(own, p *peer) error {
 		different, err = t.compare(p, &obsolete)
 		dropped = append(dropped, different...)
 	}
+	// Extents go last too, because another layer may still need their blocks (I-16).
+	var surplus []extent.Span
 	for len(live) > 0 && err == nil {
-		var different []extent.Span
+		var different, kept []extent.Span
 		if different, err = t.compare(p, &live); err == nil && len(dropped) > 0 {
-			err = t.send(p, slices.Clone(different), protocol.ForComparing, noLimit, func(m *protocol.Copy) protocol.Request { return (*protocol.Move)(m) })
+			_, err = t.send(p, slices.Clone(different), protocol.ForComparing, noLimit, func(m *protocol.Copy) protocol.Request { return (*protocol.Move)(m) })
 		}
 		if err == nil {
-			err = t.copy(p, different)
+			kept, err = t.copy(p, different, true)
+			surplus = append(surplus, kept...)
 		}
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = t.copy(p, append(protocol.Union(surplus), dropped...), false)
 	}
-	return t.copy(p, dropped)
+	return err
 }
 
 // candidates returns the spans in which a replica may differ, apart from the layers that the primary lacks, and those layers.
@@ -137,13 +140,16 @@ func (t *term) compare(p *peer, spans *[]extent.Span) (different []extent.Span, 
 	return different, nil
 }
 
-// copy makes a replica equal to the primary in some spans.
-func (t *term) copy(p *peer, spans []extent.Span) error {
-	return t.send(p, spans, protocol.ForCopying, t.Limits.PieceBytes, func(m *protocol.Copy) protocol.Request { return m })
+// copy makes a replica equal to the primary in some spans. With keep it removes no extents, and returns their spans instead.
+func (t *term) copy(p *peer, spans []extent.Span, keep bool) (kept []extent.Span, err error) {
+	return t.send(p, spans, protocol.ForCopying, t.Limits.PieceBytes, func(m *protocol.Copy) protocol.Request {
+		m.Keep = keep
+		return m
+	})
 }
 
-// send sends the pieces of some spans in requests of about some bytes. Operations on them wait meanwhile.
-func (t *term) send(p *peer, spans []extent.Span, purpose protocol.Purpose, bytes uint64, request func(*protocol.Copy) protocol.Request) (err error) {
+// send sends the pieces of some spans in requests of about some bytes, and returns the spans of the replies. Operations on them wait meanwhile.
+func (t *term) send(p *peer, spans []extent.Span, purpose protocol.Purpose, bytes uint64, request func(*protocol.Copy) protocol.Request) (replied []extent.Span, err error) {
 	if len(spans) > 0 && t.config.Members[t.config.Index(p.disk)].State != ashlar.InSync {
 		err = t.announce() // a replica that is being changed must not take over
 	}
@@ -159,8 +165,12 @@ func (t *term) send(p *peer, spans []extent.Span, purpose protocol.Purpose, byte
 		}
 		err = t.ordered(p.ctx, &protocol.Lock{Spans: slices.Clone(next), Shared: true}, func() error {
 			pieces, err := t.nextPieces(&next, purpose, bytes)
+			if err != nil {
+				return err
+			}
+			reply, err := t.call(p, request(&protocol.Copy{Link: p.link, At: t.last(), Pieces: pieces}))
 			if err == nil {
-				_, err = t.call(p, request(&protocol.Copy{Link: p.link, At: t.last(), Pieces: pieces}))
+				replied = append(replied, reply.Spans...)
 			}
 			return err
 		})
@@ -168,5 +178,5 @@ func (t *term) send(p *peer, spans []extent.Span, purpose protocol.Purpose, byte
 			spans = append(next, spans...)
 		}
 	}
-	return err
+	return replied, err
 }

@@ -107,7 +107,7 @@ func (t *term) retry(ctx context.Context, f func() error) bool {
 	return false
 }
 
-// report tells the masters something in the background, unless that is already under way.
+// report tells the masters something in the background, unless that is already in progress.
 func (t *term) report(kind ReportKind, disk ashlar.DiskID, cause error) {
 	key := Report{Kind: kind, Disk: disk}
 	t.mu.Lock()

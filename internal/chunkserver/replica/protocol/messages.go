@@ -90,6 +90,8 @@ type Copy struct {
 	// At is the version of the group's last operation.
 	At     extent.Version
 	Pieces []*Piece
+	// Keep postpones the removal of extents that the pieces lack. The reply has their Spans.
+	Keep bool
 }
 
 // Move is like Copy, but only takes the blocks that the replica has in layers which Compare has shown to be obsolete.
