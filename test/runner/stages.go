@@ -63,8 +63,8 @@ var ciStages = []stage{
 		flags: "-from=61023 -runs=8 -shorten=false", // Together these seeds draw every feature, and all faults but one.
 	},
 	{
-		name: "group", subject: "1,000 seeds of the simulation of one placement group", budget: 2 * time.Minute,
-		packages: "./test/groupsim", flags: "-run=TestRandomSchedules", short: "-seeds=1000", long: "-from=0 -seeds=100000", noRepeat: true,
+		name: "group", subject: "new seeds of the simulation of one placement group", budget: 2 * time.Minute,
+		packages: "./test/groupsim", flags: "-run=TestRandomSchedules -from=0", short: "-for=1m", long: "-seeds=100000", noRepeat: true,
 	},
 	{
 		name: "released", subject: "a stored cluster of each release, and the upgrade from the latest release", budget: 7 * time.Minute,
