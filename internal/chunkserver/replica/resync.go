@@ -87,7 +87,9 @@ func (t *term) equalize(own, p *peer) error {
 		different, err = t.compare(p, &obsolete)
 		dropped = append(dropped, different...)
 	}
-	// Extents go last too, because another layer may still need their blocks (I-16).
+	// A syncing replica's extents go last too, because another layer may still need their blocks (I-16). An
+	// in-sync replica can serve after any step, so each of its blocks must change at once.
+	syncing := slices.Contains(members(t.config, ashlar.Syncing), p.disk)
 	var surplus []extent.Span
 	for len(live) > 0 && err == nil {
 		var different, kept []extent.Span
@@ -95,7 +97,7 @@ func (t *term) equalize(own, p *peer) error {
 			_, err = t.send(p, slices.Clone(different), protocol.ForComparing, noLimit, func(m *protocol.Copy) protocol.Request { return (*protocol.Move)(m) })
 		}
 		if err == nil {
-			kept, err = t.copy(p, different, true)
+			kept, err = t.copy(p, different, syncing)
 			surplus = append(surplus, kept...)
 		}
 	}
