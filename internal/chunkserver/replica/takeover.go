@@ -132,13 +132,15 @@ func (t *term) askFormer(own *peer) {
 }
 
 // rollForward gives the primary the operations after its mark that another replica has. Their results stay
-// unknown unless all their data arrives.
+// unknown if the primary then has an older version than that replica anywhere.
 func (t *term) rollForward(own, other *peer) error {
 	if !protocol.IsSource(own.state, other.state) {
 		return nil
 	}
+	// A layer operation that only a former replica has was never acknowledged. An earlier takeover may have
+	// decided against it, and an in-sync replica could not undo it in one step.
 	l, err := t.currentLink(own.link)
-	if err == nil {
+	if err == nil && slices.Contains(members(t.config, ashlar.InSync), other.disk) {
 		err = l.finish(other.state.Unfinished)
 	}
 	if err == nil {
@@ -148,19 +150,29 @@ func (t *term) rollForward(own, other *peer) error {
 		return err
 	}
 	mark := own.state.Mark()
-	spans, err := t.list(protocol.Common(own.state, other.state), other)
+	spans, err := t.list(protocol.Common(own.state, other.state), own, other)
 	if err != nil {
 		return err
 	}
 	transfer := &transfer{Replica: t.Replica, ctx: t.ctx, source: other.disk, mark: own.state.ListAt(mark), claim: store.Ordered, optional: true}
+	choose := func(own, other extent.List) extent.List {
+		runs := protocol.RollForward(own, other, mark)
+		// An interrupted takeover can have dropped a write that the other replica still has.
+		transfer.skipped = transfer.skipped || protocol.Older(runs, other)
+		return runs
+	}
 	for _, span := range slices.DeleteFunc(spans, func(s extent.Span) bool { return t.State().Removed(s.Layer) }) {
+		if t.State().LacksChangeOf(span.Layer, other.state.Unfinished) {
+			transfer.skipped = true
+			continue
+		}
 		for span.Start < span.End {
 			reply, err := t.call(other, &protocol.Scan{Link: other.link, Span: span, Purpose: protocol.ForCopying})
 			if err != nil {
 				return err
 			}
 			span.Start = reply.Piece.End
-			if err := transfer.take(reply.Piece, func(a, b extent.List) extent.List { return protocol.RollForward(a, b, mark) }); err != nil {
+			if err := transfer.take(reply.Piece, choose); err != nil {
 				return err
 			}
 		}

@@ -37,14 +37,37 @@ type image struct {
 	state protocol.State
 	// outcomes has the receipts of the operations.
 	outcomes [operationsMax]protocol.Outcome
+	// content encodes the records and the versions.
+	content string
 	// hash covers all that a later takeover can depend on.
 	hash uint64
-	lost *image
+	// withoutPast omits the change list, the in-sync set, the life, and of the history all but a mark in the first term.
+	withoutPast uint64
+	lost        *image
+	// next has the images that with has returned, by a hash of the transaction.
+	next map[uint64]*image
+	// known has all images that descend from one, so that equal ones share next.
+	known map[string]*image
 }
 
 // with returns the image after a transaction.
 func (m *image) with(e replica.Edit) *image {
-	next := &image{layers: m.layers, values: m.values}
+	b := e.Mark.Append(make([]byte, 0, 256))
+	for _, c := range e.Changes {
+		b = c.Version.Append(c.Record.Append(coding.AppendUints(b, uint64(c.Kind), uint64(c.Layer), c.Start, c.End, uint64(c.Lower))))
+	}
+	for _, v := range e.Values {
+		b = coding.AppendBytes(coding.AppendBytes(b, v.Name), v.Value)
+	}
+	key := xxh3.Hash(b)
+	if m.next[key] == nil {
+		m.next[key] = m.apply(e)
+	}
+	return m.next[key]
+}
+
+func (m *image) apply(e replica.Edit) *image {
+	next := &image{layers: m.layers, values: m.values, next: map[uint64]*image{}, known: m.known}
 	for _, c := range e.Changes {
 		l := &next.layers[c.Layer]
 		put := extent.Extent{Start: c.Start, End: extent.RoundUp(c.End), Version: c.Version}
@@ -74,20 +97,32 @@ func (m *image) with(e replica.Edit) *image {
 		next.decode()
 	}
 	b := next.appendContent(nil)
+	next.content = string(b)
 	for _, l := range next.layers {
-		b = coding.AppendUints(l.changed.Append(b), uint64(len(l.extents)))
+		b = coding.AppendUints(b, uint64(len(l.extents)))
 		for _, e := range l.extents {
 			b = coding.AppendUints(b, e.End, uint64(e.Kind))
 		}
 	}
-	// The numbers of the disks must not count, so that states that differ only in their order are equal.
-	state := next.state
-	state.InSync = make([]ashlar.DiskID, len(state.InSync))
 	for _, o := range next.outcomes {
 		b = append(b, byte(o))
 	}
+	state := next.state
+	if b = append(b, (protocol.State{Stable: state.Stable, Unfinished: state.Unfinished, Loss: state.Loss}).Encode()...); protocol.Term(state.Mark()) == term {
+		b = state.Mark().Append(b)
+	}
+	next.withoutPast = xxh3.Hash(b)
+	for _, l := range next.layers {
+		b = l.changed.Append(b)
+	}
+	// The numbers of the disks must not count, so that states that differ only in their order are equal.
+	state.InSync = make([]ashlar.DiskID, len(state.InSync))
 	next.hash = xxh3.Hash(append(b, state.Encode()...))
-	return next
+	key := fmt.Sprint(next.hash, next.values)
+	if m.known[key] == nil {
+		m.known[key] = next
+	}
+	return m.known[key]
 }
 
 // decode reads the values as a start does.
@@ -114,7 +149,6 @@ func (m *image) unclean() *image {
 	return m.lost
 }
 
-// appendContent encodes the records and the versions.
 func (m *image) appendContent(b []byte) []byte {
 	for _, l := range m.layers {
 		var runs extent.List
@@ -148,6 +182,8 @@ type disk struct {
 	images []*image
 	// damaged is the operation whose blocks are damaged here, or 0.
 	damaged uint64
+	// fetched has a bit for each operation whose blocks were read.
+	fetched uint8
 	// left is the number of in-sync replicas that there were when this one left them, or 0.
 	left int
 	// steps has the values of images after each call that has changed them.
@@ -214,6 +250,7 @@ func (d *disk) Fetch(id ashlar.LayerID, blocks []extent.Block) error {
 		at := d.now().layers[id].extents.Overlapping(b.Position, b.Position+1)
 		if len(at) > 0 && at[0].Version == b.Version && at[0].Kind == extent.Data && (d.damaged == 0 || b.Version.Op != d.damaged) {
 			blocks[i].Data, blocks[i].Hash = block, blockHash
+			d.fetched |= 1 << b.Version.Op
 		}
 	}
 	return nil

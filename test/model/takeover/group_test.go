@@ -10,22 +10,30 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replica/protocol"
 )
 
+// formerReplicas says how the replicas behave that have left the in-sync set.
+type formerReplicas int
+
+const (
+	unasked formerReplicas = iota // a request to them is an error
+	answering
+	unreachable
+)
+
 // group runs the replicas of some disks without concurrency. It is their Host and their Scheduler.
 type group struct {
 	replicas []*replica.Replica
-	// unreachable says that the replicas that have left do not answer.
-	unreachable bool
-	disks       []disk
-	nonce       uint64
-	tasks       []func()
+	former   formerReplicas
+	disks    []disk
+	nonce    uint64
+	tasks    []func()
 	// timeout ends the wait for a replica that does not answer.
 	timeout func()
 	err     error
 }
 
 // start opens the replicas, and lets one take over. Its terms get a nonce.
-func start(disks []disk, primary int, epoch ashlar.Epoch, nonce uint64, unreachable bool) *group {
-	g := &group{disks: disks, nonce: nonce, unreachable: unreachable}
+func start(disks []disk, primary int, epoch ashlar.Epoch, nonce uint64, former formerReplicas) *group {
+	g := &group{disks: disks, nonce: nonce, former: former}
 	config := ashlar.Group{Epoch: epoch}
 	for i := range disks {
 		r, err := replica.Open(replica.Config{ID: ashlar.DiskID(i + 1), Disk: &disks[i], Host: g, Scheduler: g})
@@ -89,7 +97,10 @@ func (g *group) Wait(ctx context.Context, done <-chan struct{}) {
 }
 
 func (g *group) Call(_ context.Context, disk ashlar.DiskID, request protocol.Request) (*protocol.Reply, error) {
-	if g.disks[disk-1].left != 0 && g.unreachable {
+	if g.disks[disk-1].left != 0 && g.former != answering {
+		if g.former == unasked {
+			g.err = fmt.Errorf("disk %d was asked without a reason", disk)
+		}
 		return nil, ashlar.Unreachable
 	}
 	return g.replicas[disk-1].Handle(request)

@@ -19,7 +19,7 @@ func version(op int) extent.Version { return extent.Version{Epoch: 1, Op: uint64
 
 // At first, layer 2 lies on layer 1, which has two blocks.
 func initial() *image {
-	return new(image).with(replica.Edit{Changes: []protocol.Change{
+	return (&image{known: map[string]*image{}}).apply(replica.Edit{Changes: []protocol.Change{
 		{Kind: protocol.SetLayer, Span: extent.Span{Layer: 1}, Record: protocol.Layer{Family: 1}},
 		{Kind: protocol.SetLayer, Span: extent.Span{Layer: 2}, Record: protocol.Layer{Family: 1, Parent: 1}},
 		{Kind: protocol.PutData, Span: extent.Span{Layer: 1, End: 2 * extent.BlockSize}},
@@ -81,8 +81,12 @@ func waitsFor(op, earlier *protocol.Op) bool {
 // promises is what the clients know. Bit i stands for operation i+1.
 type promises struct{ acknowledged, synced int }
 
+// bit returns a different bit for each value.
+func (p promises) bit() uint32 { return 1 << (p.acknowledged*(operationsMax+1) + prefix(p.synced)) }
+
 // startStates returns all states in which some operations can leave the disks, apart from their order.
-func startStates(ops []*protocol.Op, replicas int) iter.Seq2[promises, []disk] {
+func (x *explorer) startStates(replicas int) iter.Seq2[promises, []disk] {
+	ops := x.ops
 	return func(yield func(promises, []disk) bool) {
 		writes := 0
 		for i, op := range ops {
@@ -96,7 +100,7 @@ func startStates(ops []*protocol.Op, replicas int) iter.Seq2[promises, []disk] {
 				if !possible(ops, p) {
 					continue
 				}
-				variants := follow(ops, p, replicas, nil)
+				variants := x.follow(p, replicas, nil)
 				for choice := range multisets(len(variants), replicas) {
 					disks, everywhere := make([]disk, replicas), -1
 					for i, v := range choice {
@@ -134,14 +138,14 @@ type variant struct {
 }
 
 // follow returns each way in which one replica can have received the operations, after some that it has received in an order.
-func follow(ops []*protocol.Op, p promises, replicas int, order []int) (variants []variant) {
-	received := 0
+func (x *explorer) follow(p promises, replicas int, order []int) (variants []variant) {
+	ops, received := x.ops, 0
 	for _, i := range order {
 		received |= 1 << i
 	}
 	if p.acknowledged&^received == 0 {
 		for mark := prefix(p.synced); mark <= prefix(p.acknowledged); mark++ {
-			variants = append(variants, variant{receive(ops, p, replicas, order, mark), received})
+			variants = append(variants, variant{x.receive(p, replicas, order, mark), received})
 		}
 	}
 	for i, op := range ops {
@@ -150,7 +154,7 @@ func follow(ops []*protocol.Op, p promises, replicas int, order []int) (variants
 			ready = ready && (received>>j&1 != 0 || !waitsFor(op, earlier))
 		}
 		if ready {
-			variants = append(variants, follow(ops, p, replicas, append(slices.Clip(order), i))...)
+			variants = append(variants, x.follow(p, replicas, append(slices.Clip(order), i))...)
 		}
 	}
 	return variants
@@ -160,21 +164,22 @@ func follow(ops []*protocol.Op, p promises, replicas int, order []int) (variants
 func prefix(set int) int { return bits.TrailingZeros(^uint(set)) }
 
 // receive lets a real replica apply operations. It then learns that some are committed.
-func receive(ops []*protocol.Op, p promises, replicas int, order []int, mark int) []*image {
+func (x *explorer) receive(p promises, replicas int, order []int, mark int) []*image {
 	disks := make([]disk, replicas)
 	for i := range disks {
-		disks[i] = disk{images: []*image{initial()}}
+		disks[i] = disk{images: []*image{x.initial}}
 	}
-	r := start(disks, 0, term.Epoch, term.Nonce, false).replicas[1]
+	r := start(disks, 0, term.Epoch, term.Nonce, unasked).replicas[1]
 	link, marks := protocol.Link{Epoch: term.Epoch, Attempt: 2}, protocol.Marks{Committed: term, Stable: term}
 	send := func(request protocol.Request) {
 		if _, err := r.Handle(request); err != nil {
 			panic(err)
 		}
 	}
+	send(&protocol.Mark{Link: link, Marks: marks, Sync: true})
 	received := 0
 	for _, i := range order {
-		send(&protocol.Apply{Link: link, Marks: marks, Op: ops[i]})
+		send(&protocol.Apply{Link: link, Marks: marks, Op: x.ops[i]})
 		if received |= 1 << i; p.synced>>i&1 != 0 && p.synced&^received == 0 {
 			marks.Committed = version(prefix(p.synced))
 			send(&protocol.Mark{Link: link, Marks: marks, Sync: true})

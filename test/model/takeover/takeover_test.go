@@ -9,10 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/zeebo/xxh3"
-
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replica/protocol"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/store/coding"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 )
 
@@ -30,22 +27,31 @@ var sequences = []string{
 
 // explorer visits the states after one sequence of operations.
 type explorer struct {
-	ops    []*protocol.Op
-	faults int
-	// visited has the fewest faults after which each state was reached.
-	visited   map[uint64]uint8
-	outcomes  map[string][][]protocol.Outcome
+	t       *testing.T
+	ops     []*protocol.Op
+	initial *image
+	faults  int
+	// contents has what the operations can leave.
+	contents map[string]*content
+	// futures has what can follow each visited state.
+	futures   map[uint64]future
 	takeovers int
+}
+
+// content is the layers and versions after some operations.
+type content struct {
+	number int16
+	// causes has the effects of the operations that lead here.
+	causes [][]protocol.Outcome
 }
 
 // state is the disks between two takeovers.
 type state struct {
 	promises
 	disks []disk
-	// served is the content with which a takeover has finished, if one has.
-	served    string
-	faults    int
-	lostPower bool
+	// served is the content with which a takeover has finished, or 0.
+	served int16
+	faults int
 	// path says how it was reached.
 	path *path
 }
@@ -68,57 +74,34 @@ func (p *path) String() (text string) {
 	return text
 }
 
-// isNew reports whether a state has not been visited with as few faults. Nothing is unsynced for the last fault's takeover.
-func (x *explorer) isNew(s state, stage uint64) bool {
-	key := xxh3.Hash(coding.AppendUints([]byte(s.served), stage, uint64(s.acknowledged), uint64(s.synced), coding.Flag(s.lostPower)))
-	for _, d := range s.disks {
-		images := d.images
-		if s.faults == x.faults {
-			images = images[len(images)-1:]
-		}
-		b := coding.AppendUints(make([]byte, 0, 128), d.damaged, uint64(d.left))
-		for _, m := range images {
-			b = coding.AppendFixed(b, m.hash)
-		}
-		key += xxh3.Hash(b)
-	}
-	if faults, ok := x.visited[key]; ok && int(faults) <= s.faults {
-		return false
-	}
-	x.visited[key] = uint8(s.faults)
-	return true
-}
-
-const powerLoss = "a power loss"
-
 // fail applies each fault to a state.
-func (x *explorer) fail(s state) (err error) {
-	if s.faults == x.faults || !x.isNew(s, 0) {
-		return nil
-	}
-	try := func(event string, i int, change func(*disk)) {
-		next := s
-		next.disks, next.faults, next.lostPower = slices.Clone(s.disks), s.faults+1, s.lostPower || event == powerLoss
-		change(&next.disks[i])
-		if next.path = (&path{s.path, event, i, next.disks}); err == nil {
-			err = x.takeOver(next)
+func (x *explorer) fail(s state) future {
+	return x.remember(s, noPrimary, func() (f future) {
+		try := func(event string, i int, change func(*disk)) {
+			next := s
+			next.disks, next.faults = slices.Clone(s.disks), s.faults+1
+			change(&next.disks[i])
+			next.path = &path{s.path, event, i, next.disks}
+			f.add(x.takeOver(next))
 		}
-	}
-	try("a kill of all nodes", 0, func(*disk) {})
-	for i, d := range s.disks {
-		if d.left == 0 && len(inSync(s.disks)) > 1 {
-			try("a replica leaves", i, func(d *disk) { d.left = len(inSync(s.disks)) })
-		}
-		for kept := range d.images {
-			try(powerLoss, i, func(d *disk) { d.images = []*image{d.images[kept].unclean()} })
-		}
-		for _, op := range x.ops {
-			if has := func(e extent.Extent) bool { return e.Version == op.Version }; !op.ChangesLayers() && d.damaged == 0 && slices.ContainsFunc(d.now().layers[op.Changes[0].Layer].extents, has) {
-				try("damage", i, func(d *disk) { d.damaged = op.Version.Op })
+		try("a kill of all nodes", 0, func(*disk) {})
+		// The last fault has no effect if it damages blocks that no takeover reads.
+		matters := func(op uint64) bool { return s.faults+1 < x.faults || f.fetched>>op&1 != 0 }
+		for i, d := range s.disks {
+			if d.left == 0 && len(inSync(s.disks)) > 1 {
+				try("a replica leaves", i, func(d *disk) { d.left = len(inSync(s.disks)) })
+			}
+			for kept := range d.images {
+				try("a power loss", i, func(d *disk) { d.images = []*image{d.images[kept].unclean()} })
+			}
+			for _, op := range x.ops {
+				if has := func(e extent.Extent) bool { return e.Version == op.Version }; !op.ChangesLayers() && d.damaged == 0 && matters(op.Version.Op) && slices.ContainsFunc(d.now().layers[op.Changes[0].Layer].extents, has) {
+					try("damage", i, func(d *disk) { d.damaged = op.Version.Op })
+				}
 			}
 		}
-	}
-	return err
+		return f
+	})
 }
 
 func inSync(disks []disk) (indexes []int) {
@@ -131,42 +114,46 @@ func inSync(disks []disk) (indexes []int) {
 }
 
 // takeOver lets each in-sync replica take over.
-func (x *explorer) takeOver(s state) (err error) {
-	if !x.isNew(s, 1) {
-		return nil
-	}
-	// Only a power loss or damage makes a primary ask the replicas that have left.
-	asked := len(inSync(s.disks)) < len(s.disks) && slices.ContainsFunc(s.disks, func(d disk) bool { return d.left == 0 && d.now().state.Unclean(life) || d.damaged != 0 })
-	for _, primary := range inSync(s.disks) {
-		if err == nil {
-			err = x.run(s, primary, false)
+func (x *explorer) takeOver(s state) (f future) {
+	for primary, d := range s.disks {
+		if d.left != 0 {
+			continue
 		}
-		if err == nil && asked {
-			err = x.run(s, primary, true)
-		}
+		f.add(x.remember(s, primary, func() future {
+			if len(inSync(s.disks)) == len(s.disks) || !s.asksFormer(primary) {
+				return x.run(s, primary, unasked)
+			}
+			f := x.run(s, primary, answering)
+			f.add(x.run(s, primary, unreachable))
+			return f
+		}))
 	}
-	return err
+	return f
 }
 
 // run checks a takeover, and continues from each point at which a fault can interrupt it.
-func (x *explorer) run(s state, primary int, unreachable bool) error {
+func (x *explorer) run(s state, primary int, former formerReplicas) future {
 	x.takeovers++
-	g := start(slices.Clone(s.disks), primary, term.Epoch+1, uint64(s.faults), unreachable)
-	if err := errors.Join(g.err, x.check(s, g.disks)); err != nil {
-		return fmt.Errorf("%w\nacknowledged %b, synced %b\n%v", err, s.acknowledged, s.synced, &path{s.path, "a takeover", primary, g.disks})
+	// Only a replica that has left can have a term that the others do not know.
+	g := start(slices.Clone(s.disks), primary, term.Epoch+1, uint64(len(s.disks)-len(inSync(s.disks))), former)
+	f, err := x.check(s, primary, g.disks)
+	if err := errors.Join(g.err, err); err != nil {
+		x.t.Fatalf("%v\nacknowledged %b, synced %b\n%v", err, s.acknowledged, s.synced, &path{s.path, "a takeover", primary, g.disks})
 	}
 	if s.faults == x.faults {
-		return nil
+		return f
 	}
+	served := f.content
 	s.path = &path{s.path, "an interrupted takeover", primary, nil}
 	// The other replicas start when the primary is durable, and then proceed independently.
-	var advance func(s state, rest []int, finished bool) error
-	advance = func(s state, rest []int, finished bool) error {
+	var advance func(s state, rest []int, finished bool)
+	advance = func(s state, rest []int, finished bool) {
 		if len(rest) == 0 {
 			if finished {
-				s.served = string(g.disks[primary].now().appendContent(nil))
+				s.served = served
 			}
-			return x.fail(s)
+			f.add(x.fail(s))
+			return
 		}
 		i := rest[0]
 		steps := slices.Concat([][]*image{s.disks[i].images}, g.disks[i].steps)
@@ -176,46 +163,56 @@ func (x *explorer) run(s state, primary int, unreachable bool) error {
 			if next.disks[i].images = images; i == primary && !last {
 				others = nil
 			}
-			if err := advance(next, others, finished && last); err != nil {
-				return err
-			}
+			advance(next, others, finished && last)
 		}
-		return nil
 	}
-	return advance(s, append([]int{primary}, slices.DeleteFunc(inSync(s.disks), func(i int) bool { return i == primary })...), true)
+	advance(s, append([]int{primary}, slices.DeleteFunc(inSync(s.disks), func(i int) bool { return i == primary })...), true)
+	return f
 }
 
 // check checks the disks after a takeover.
-func (x *explorer) check(s state, disks []disk) error {
-	first := disks[inSync(disks)[0]].now()
-	content := string(first.appendContent(nil))
+func (x *explorer) check(s state, primary int, disks []disk) (f future, err error) {
+	first := disks[primary].now()
 	stored := first.state
 	for _, i := range inSync(disks) {
 		m := disks[i].now()
-		if string(m.appendContent(nil)) != content || m.outcomes != first.outcomes || m.state.Loss != stored.Loss || m.state.Mark() != stored.Mark() || len(disks[i].images) > 1 {
-			return errors.New("the replicas differ, or are not durable")
+		if m.content != first.content || m.outcomes != first.outcomes || m.state.Loss != stored.Loss || m.state.Mark() != stored.Mark() || len(disks[i].images) > 1 {
+			return f, errors.New("the replicas differ, or are not durable")
 		}
 		for _, l := range m.layers {
 			if slices.ContainsFunc(l.extents, func(e extent.Extent) bool {
 				return e.Kind == extent.Missing && !slices.ContainsFunc(disks, func(d disk) bool { return d.damaged == e.Version.Op && d.damaged != 0 })
 			}) {
-				return errors.New("a block is missing without damage")
+				return f, errors.New("a block is missing without damage")
 			}
 		}
 	}
-	if s.served != "" && s.served != content {
-		return errors.New("the content differs from what was served")
+	if stored.Loss != 0 && !s.disks[primary].now().state.Unclean(life) && !slices.ContainsFunc(s.disks, func(d disk) bool { return d.now().state.Loss != 0 }) {
+		return f, errors.New("a loss is reported without a power loss")
 	}
-	required := s.acknowledged
-	if stored.Loss != 0 {
-		if required = s.synced; !s.lostPower {
-			return errors.New("a loss is reported without a power loss")
+	content := x.contents[first.content]
+	if content == nil {
+		return f, errors.New("no subset of the operations explains the content")
+	}
+	f.content = content.number
+	for _, d := range disks {
+		f.fetched |= d.fetched
+	}
+	for acknowledged := range 1 << len(x.ops) {
+		for synced := range len(x.ops) + 1 {
+			p, required := promises{acknowledged, 1<<synced - 1}, acknowledged
+			if stored.Loss != 0 {
+				required = p.synced
+			}
+			if !slices.ContainsFunc(content.causes, func(effects []protocol.Outcome) bool { return x.explains(effects, first, required) }) {
+				f.broken |= p.bit()
+			}
 		}
 	}
-	if !slices.ContainsFunc(x.outcomes[content], func(effects []protocol.Outcome) bool { return x.explains(effects, first, required) }) {
-		return errors.New("no subset of the operations explains the content, the receipts and the promises")
+	if !s.allows(f) {
+		err = errors.New("the content differs from what was served, or contradicts the receipts or the promises")
 	}
-	return nil
+	return f, err
 }
 
 // explains reports whether the receipts and the required operations agree with some effects. Unknown stands for a part of a write.
@@ -235,8 +232,10 @@ func (x *explorer) explains(effects []protocol.Outcome, m *image, required int) 
 // addOutcomes lists the contents that the operations can leave, and the effects of each that lead there.
 func (x *explorer) addOutcomes(m *image, effects []protocol.Outcome) {
 	if len(effects) == len(x.ops) {
-		content := string(m.appendContent(nil))
-		x.outcomes[content] = append(x.outcomes[content], effects)
+		if x.contents[m.content] == nil {
+			x.contents[m.content] = &content{number: int16(len(x.contents) + 1)}
+		}
+		x.contents[m.content].causes = append(x.contents[m.content].causes, effects)
 		return
 	}
 	op := x.ops[len(effects)]
@@ -263,14 +262,12 @@ func TestEveryTakeoverKeepsItsPromises(t *testing.T) {
 		for _, names := range sequences {
 			t.Run(fmt.Sprint(replicas, " replicas/", names), func(t *testing.T) {
 				t.Parallel()
-				x := &explorer{ops: operations(names), faults: faults, visited: map[uint64]uint8{}, outcomes: map[string][][]protocol.Outcome{}}
-				x.addOutcomes(initial(), nil)
-				for p, disks := range startStates(x.ops, replicas) {
-					if err := x.fail(state{promises: p, disks: disks, path: &path{event: names, disks: disks}}); err != nil {
-						t.Fatal(err)
-					}
+				x := &explorer{t: t, initial: initial(), ops: operations(names), faults: faults, futures: map[uint64]future{}, contents: map[string]*content{}}
+				x.addOutcomes(x.initial, nil)
+				for p, disks := range x.startStates(replicas) {
+					x.fail(state{promises: p, disks: disks, path: &path{event: names, disks: disks}})
 				}
-				t.Logf("%s: %d takeovers", t.Name(), x.takeovers)
+				t.Logf("%s: %d takeovers, %d states, %d images", t.Name(), x.takeovers, len(x.futures), len(x.initial.known))
 			})
 		}
 	}

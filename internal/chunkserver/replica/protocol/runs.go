@@ -153,8 +153,16 @@ func RollForward(own, other extent.List, mark extent.Version) extent.List {
 
 // Highest returns the highest version that two replicas have at each position.
 func Highest(own, other extent.List) extent.List {
-	return choose(own, other, func(a, b *extent.Extent) bool { return a == nil || a.Version.Compare(b.Version) < 0 })
+	return choose(own, other, older)
 }
+
+// Older reports whether another replica has a higher version at any position.
+func Older(own, other extent.List) (found bool) {
+	eachPair(own, other, func(_, _ uint64, a, b *extent.Extent) { found = found || b != nil && older(a, b) })
+	return found
+}
+
+func older(a, b *extent.Extent) bool { return a == nil || a.Version.Compare(b.Version) < 0 }
 
 // Rewrite returns the changes that turn own runs into those of a piece. They replace whole blocks, in
 // ascending order. A PutData has up to 1 MiB. Its span ends where its bytes end, and it has no Data yet.

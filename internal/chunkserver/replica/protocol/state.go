@@ -106,6 +106,13 @@ func (s State) Lacks(op *Op) bool {
 	return follows(op.Version, s.Mark()) && !slices.ContainsFunc(s.Unfinished, func(own *Op) bool { return own.Version == op.Version })
 }
 
+// LacksChangeOf reports whether the replica lacks one of some unfinished operations that changes a layer.
+func (s State) LacksChangeOf(layer ashlar.LayerID, ops []*Op) bool {
+	return slices.ContainsFunc(ops, func(op *Op) bool {
+		return slices.ContainsFunc(op.Changes, func(c Change) bool { return c.Layer == layer }) && s.Lacks(op)
+	})
+}
+
 // Removed reports whether an unfinished operation has deleted a layer, or merged it away.
 func (s State) Removed(layer ashlar.LayerID) bool {
 	return slices.ContainsFunc(s.Unfinished, func(op *Op) bool {
