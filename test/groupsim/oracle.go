@@ -64,8 +64,10 @@ func (s *sim) dump(p *process) string {
 	return b.String()
 }
 
-// blocks returns the blocks that a disk references, and whether it has them intact.
+// blocks returns the blocks that a disk references, and whether it has them intact. A stripe has its blocks even while it is unreachable.
 func (s *sim) blocks(p *process) map[identity]bool {
+	defer func(down bool) { s.tier.down = down }(s.tier.down)
+	s.tier.down = false
 	all := map[identity]bool{}
 	s.eachLayer(p, func(id ashlar.LayerID, list extent.List) {
 		var blocks []extent.Block
@@ -232,9 +234,6 @@ func (s *sim) checkUnneeded(primary *process, n *node) {
 	if n.proc == nil {
 		return
 	}
-	// A stripe has its blocks even while it is unreachable.
-	defer func(down bool) { s.tier.down = down }(s.tier.down)
-	s.tier.down = false
 	own, other := s.blocks(primary), s.blocks(n.proc)
 	for _, id := range sortedIdentities(own) {
 		if !own[id] && other[id] {

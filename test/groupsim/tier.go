@@ -21,6 +21,9 @@ func (t *tier) ReadStripe(stripe string, position uint64, dst []byte) error {
 	if t.down {
 		return ashlar.Unreachable
 	}
+	if t.stripes[stripe] == nil {
+		return ashlar.NotExist
+	}
 	for at := 0; at < len(dst); at += extent.BlockSize {
 		clear(dst[at:][:extent.BlockSize])
 		copy(dst[at:], t.stripes[stripe][position+uint64(at)])

@@ -20,11 +20,11 @@ func (r *Replica) Release(epoch ashlar.Epoch, releases []extent.Release) error {
 }
 
 // Stripes returns the stripes that any replica references, in ascending order. All others may be deleted, unless
-// a later Release names them. It fails with Busy unless all replicas are in sync.
+// a later Release names them. It fails with Busy unless all replicas are in sync, and all replaced disks were searched.
 func (r *Replica) Stripes(epoch ashlar.Epoch) (stripes []string, err error) {
 	err = r.serve(epoch, &protocol.Lock{Spans: []extent.Span{protocol.StripesSpan}}, func(t *term) error {
-		if t.config.Count(ashlar.InSync) < len(t.config.Members) {
-			return fmt.Errorf("%w: a replica is not in sync", ashlar.Busy)
+		if t.config.Count(ashlar.InSync) < len(t.config.Members) || len(t.Host.Replaced()) > 0 {
+			return fmt.Errorf("%w: a replica is not in sync, or a replaced disk still has its data", ashlar.Busy)
 		}
 		for _, p := range t.currentPeers() {
 			reply, err := t.call(p, &protocol.Stripes{Link: p.link})

@@ -53,7 +53,10 @@ func (l *link) copy(m *protocol.Copy, reply *protocol.Reply) error {
 	}
 	var changes []protocol.Change
 	for _, want := range m.Pieces {
-		err := t.eachPart(want, func(own, want *protocol.Piece) { changes = append(changes, protocol.Rewrite(own.Runs, want)...) })
+		want, err := t.withPlacesAbove(want)
+		if err == nil {
+			err = t.eachPart(want, func(own, want *protocol.Piece) { changes = append(changes, protocol.Rewrite(own.Runs, want)...) })
+		}
 		if err != nil {
 			return err
 		}
@@ -65,6 +68,24 @@ func (l *link) copy(m *protocol.Copy, reply *protocol.Reply) error {
 		}
 		return postponed
 	}))
+}
+
+// withPlacesAbove returns a piece whose cold blocks stay where the higher layers of this disk have them.
+// A restored primary can have undone a merge, and name stripes that were deleted since.
+func (t *transfer) withPlacesAbove(p *protocol.Piece) (*protocol.Piece, error) {
+	if !slices.ContainsFunc(p.Runs, func(e extent.Extent) bool { return e.Kind == extent.Cold }) {
+		return p, nil
+	}
+	placed := *p
+	family, err := t.Disk.Family(p.Record.Family)
+	for _, layer := range family {
+		if layer > p.Layer && err == nil {
+			var above *protocol.Piece
+			above, err = t.scan(extent.Span{Layer: layer, Start: p.Start, End: p.End}, math.MaxInt, protocol.ForComparing)
+			placed.Runs = protocol.KeepPlaces(above.Runs, placed.Runs)
+		}
+	}
+	return &placed, err
 }
 
 // take gives this disk the runs that choose selects from its own and those of a piece, as far as that is possible.
@@ -126,7 +147,7 @@ func (t *transfer) apply(changes []protocol.Change) error {
 		if err == nil {
 			err = t.commit(filled)
 		}
-		if t.optional && errors.Is(err, ashlar.NoSpace) {
+		if t.optional && (errors.Is(err, ashlar.NoSpace) || errors.Is(err, errTier)) {
 			t.skipped = true
 		} else if err != nil {
 			return err

@@ -13,6 +13,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 )
 
+var errTier = fmt.Errorf("%w: a block is only in a stripe that cannot be read now", ashlar.Unreachable)
+
 func found(b extent.Block) bool   { return b.Data != nil }
 func lacking(b extent.Block) bool { return b.Data == nil }
 
@@ -57,7 +59,8 @@ func (r *Replica) inFamily(b extent.Block, f func(ashlar.LayerID) (done bool, er
 }
 
 // find sets the data of the blocks that any reachable disk has intact (I-16). Unless source is 0, it asks
-// that disk before it searches anywhere else, and fails if that does not answer.
+// that disk before it searches anywhere else, and fails if that does not answer. It fails with errTier
+// if only an unreachable stripe may have a block, so that nobody treats that as lost.
 func (r *Replica) find(ctx context.Context, blocks []extent.Block, source ashlar.DiskID) error {
 	err := r.findHere(blocks, false)
 	if err == nil && source != 0 {
@@ -80,6 +83,9 @@ func (r *Replica) find(ctx context.Context, blocks []extent.Block, source ashlar
 	if ctx.Err() != nil {
 		return ashlar.WrongEpoch
 	}
+	if slices.ContainsFunc(blocks, func(b extent.Block) bool { return lacking(b) && b.Unreachable }) {
+		return errTier
+	}
 	return nil
 }
 
@@ -99,7 +105,8 @@ func (r *Replica) fetch(ctx context.Context, disk ashlar.DiskID, blocks []extent
 	answers := reply.Blocks
 	for i := range blocks {
 		if b := &blocks[i]; b.Data == nil {
-			if a := answers[0]; len(a.Data) == extent.BlockSize && extent.HashBlock(a.Data) == cmp.Or(b.Hash, a.Hash) {
+			a := answers[0]
+			if b.Unreachable = b.Unreachable || a.Unreachable; len(a.Data) == extent.BlockSize && extent.HashBlock(a.Data) == cmp.Or(b.Hash, a.Hash) {
 				b.Data = a.Data
 			}
 			answers = answers[1:]
@@ -201,7 +208,7 @@ func (r *Replica) read(ctx context.Context, layer ashlar.LayerID, position uint6
 		copy(block, b.Data[:min(extent.BlockSize, visible.Overlapping(b.Position, b.Position+1).End()-b.Position)])
 		crcs[(b.Position-position)/extent.BlockSize] = checksum.Of(block)
 	}
-	for blocks = slices.DeleteFunc(blocks, lacking); len(blocks) > 0; {
+	for blocks = slices.DeleteFunc(blocks, func(b extent.Block) bool { return lacking(b) || b.Unreachable }); len(blocks) > 0; {
 		run := blocks[:leading(blocks, sameRun)]
 		_, _ = r.restore(ctx, run) // the read has its data, and the next one repeats the repair
 		blocks = blocks[len(run):]

@@ -20,7 +20,7 @@ const (
 	unlockedAttempts = 2
 )
 
-// Damage is the cause of a read's Corrupt error.
+// Damage says which blocks a read has failed on.
 type Damage struct {
 	// Positions has the start of each block that is missing or does not match its checksum.
 	Positions []uint64
@@ -33,6 +33,9 @@ func (d *Damage) Error() string {
 // StripeReader reads cold blocks from other disks.
 type StripeReader interface {
 	// ReadStripe fills dst with the blocks that a stripe has from a position on. The store verifies them.
+	//
+	// The error is NotExist if the stripe was deleted, and Corrupt if the bytes are permanently lost. An empty
+	// dst only checks that the stripe exists.
 	ReadStripe(stripe string, position uint64, dst []byte) error
 }
 
@@ -155,7 +158,7 @@ func (s *Store) checkRange(op string, start, end uint64) error {
 // layer nor one below has an extent, it reads zeros. Concurrent with a write, each block is old or new.
 //
 // If blocks are damaged or missing, the error is Corrupt and wraps a *Damage. The other blocks are valid
-// then, and dst has whatever is stored for the damaged ones.
+// then, and dst has whatever is stored for the damaged ones. If a stripe is unreachable, the error has its cause instead of Corrupt.
 func (s *Store) Read(id ashlar.PGID, layer ashlar.LayerID, position uint64, dst []byte, crcs []uint32) ([]uint32, error) {
 	end := position + uint64(len(dst))
 	if err := s.checkRange("read", position, end); err != nil {
@@ -203,6 +206,7 @@ func sameBlocks(a, b extent.Extent) bool {
 func (s *Store) readExtents(list extent.List, position uint64, dst []byte, crcs []uint32) error {
 	s.segments.ReadExtents(list, dst, position)
 	var damaged []uint64
+	var cause error = ashlar.Corrupt
 	at := uint64(0) // dst is complete up to here
 	zero := func(end uint64) {
 		clear(dst[at:end])
@@ -221,10 +225,10 @@ func (s *Store) readExtents(list extent.List, position uint64, dst []byte, crcs 
 		start := e.Start - position
 		zero(start)
 		blocks := dst[start:][:e.Size()]
-		if err := s.readElsewhere(e, blocks); err != nil {
-			return err
-		}
 		sums := s.segments.Sums(e)
+		if err := s.readElsewhere(e, blocks); err != nil {
+			sums, cause = nil, err
+		}
 		for b := range e.Blocks() {
 			if sums == nil || e.Kind == extent.Missing || !sums.Matches(b, blocks) {
 				damaged = append(damaged, e.Start+uint64(b)*extent.BlockSize)
@@ -235,12 +239,13 @@ func (s *Store) readExtents(list extent.List, position uint64, dst []byte, crcs 
 		at = e.End - position
 	}
 	if zero(uint64(len(dst))); damaged != nil {
-		return ashlar.E("read", ashlar.Corrupt, s.dir, &Damage{damaged})
+		return fmt.Errorf("read %s: %w: %w", s.dir, cause, &Damage{damaged})
 	}
 	return nil
 }
 
-// readElsewhere reads the blocks of an extent unless they are in a segment.
+// readElsewhere reads the blocks of an extent unless they are in a segment. It fails only if a stripe may
+// be readable later. Blocks that are lost read as zeros, so that their checksums decide.
 func (s *Store) readElsewhere(e *extent.Extent, blocks []byte) error {
 	switch {
 	case e.InJournal():
@@ -248,12 +253,17 @@ func (s *Store) readElsewhere(e *extent.Extent, blocks []byte) error {
 	case e.Kind == extent.Cold && s.stripes == nil:
 		return ashlar.E("read", ashlar.IO, s.dir, errors.New("the blocks are in the cold tier, which is not connected"))
 	case e.Kind == extent.Cold:
-		return s.stripes.ReadStripe(e.Stripe, e.Start, blocks)
+		if err := s.stripes.ReadStripe(e.Stripe, e.Start, blocks); !lost(err) {
+			return err
+		}
+		clear(blocks)
 	case !e.HasSums():
 		clear(blocks)
 	}
 	return nil
 }
+
+func lost(err error) bool { return errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.Corrupt) }
 
 // readJournal reads the blocks of an extent from the journal, each from the first copy in which it is
 // intact. It reports whether all are.

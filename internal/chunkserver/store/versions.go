@@ -81,7 +81,8 @@ func (s *Store) fetchAdjacent(g *group, layer ashlar.LayerID, blocks []extent.Bl
 			if sums != nil {
 				b.Hash = cmp.Or(b.Hash, sums.BlockHash(0))
 			}
-			if sums != nil && s.readElsewhere(&e, data) == nil && sums.Matches(0, data) && b.Hash == sums.BlockHash(0) {
+			read := sums != nil && s.readElsewhere(&e, data) == nil
+			if b.Unreachable = b.Unreachable || sums != nil && !read; read && sums.Matches(0, data) && b.Hash == sums.BlockHash(0) {
 				b.Data = data
 			} else {
 				failed = append(failed, e)
@@ -102,13 +103,15 @@ func wantedBlocks(own extent.List, blocks []extent.Block) (wanted extent.List) {
 }
 
 // Verify reads the blocks of short spans in the order of their addresses. It returns those that are missing
-// or seem damaged, which a concurrent write can also cause. Of cold blocks it reads only the checksums.
+// or seem damaged, which a concurrent write can also cause. Of cold blocks it reads only the checksums, and checks
+// that their stripe exists.
 func (s *Store) Verify(id ashlar.PGID, spans []extent.Span) (suspects []extent.Block, err error) {
 	type located struct {
 		extent.Extent
 		layer, family ashlar.LayerID
 	}
 	var all []located
+	stripes := map[string]error{}
 	for _, span := range spans {
 		r, _, layerErr := s.Layer(id, span.Layer)
 		list, err := s.resolve(nil, s.group(id), span.Layer, span.Start, span.End, 1)
@@ -116,7 +119,13 @@ func (s *Store) Verify(id ashlar.PGID, spans []extent.Span) (suspects []extent.B
 			return nil, err
 		}
 		for _, e := range list {
-			if e.Kind != extent.Zero && (e.Kind != extent.Cold || s.segments.Sums(&e) == nil) {
+			if _, checked := stripes[e.Stripe]; e.Kind == extent.Cold && !checked && s.stripes != nil {
+				stripes[e.Stripe] = s.stripes.ReadStripe(e.Stripe, e.Start, nil)
+			}
+			if err := stripes[e.Stripe]; err != nil && !lost(err) {
+				return nil, err
+			}
+			if e.Kind != extent.Zero && (e.Kind != extent.Cold || s.segments.Sums(&e) == nil || stripes[e.Stripe] != nil) {
 				all = append(all, located{e, span.Layer, r.Family})
 			}
 		}

@@ -56,6 +56,16 @@ func TestOnlyStableSessionsAreEvictedAndTheirRetriesAreUnknown(t *testing.T) {
 	}
 }
 
+func TestAColdRunKeepsItsChecksumsOverZerosThatCutABlock(t *testing.T) {
+	blocks := make([]byte, 3*extent.BlockSize)
+	blocks[0], blocks[extent.BlockSize] = 1, 2
+	own := extent.List{{End: 100, Version: version(1, 1)}, {Start: 100, End: extent.Endless, Version: version(1, 2), Kind: extent.Zero}}
+	cold := extent.Extent{End: 3 * extent.BlockSize, Version: version(1, 3), Kind: extent.Cold, Stripe: "a", Sums: extent.Sum(blocks, nil)}
+	if got := RollForward(own, extent.List{cold}, version(1, 2))[0]; !reflect.DeepEqual(got, cold) {
+		t.Errorf("the run is %+v, expected %+v", got, cold)
+	}
+}
+
 func FuzzStoredValues(f *testing.F) {
 	op, results := &Op{Changes: MergeChanges(1, 2, 1)}, new(Results)
 	op.Number(version(2, 9), 100)

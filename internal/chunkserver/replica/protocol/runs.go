@@ -40,6 +40,9 @@ func AppendRun(runs extent.List, e extent.Extent) extent.List {
 		run.Kind, run.Stripe, run.Sums = extent.Cold, e.Stripe, slices.Clip(e.Sums)
 	}
 	if n := len(runs) - 1; n >= 0 && runs[n].End == run.Start && same(&runs[n], &run) {
+		if run.Start%extent.BlockSize != 0 && len(run.Sums) > 0 { // both parts have the checksums of the block that they share
+			run.Sums = run.Sums[extent.SumSize:]
+		}
 		runs[n].End, runs[n].Pad, runs[n].Sums = run.End, run.Pad, append(runs[n].Sums, run.Sums...)
 		return runs
 	}
@@ -168,7 +171,7 @@ func older(a, b *extent.Extent) bool { return a == nil || a.Version.Compare(b.Ve
 // ascending order. A PutData has up to 1 MiB. Its span ends where its bytes end, and it has no Data yet.
 func Rewrite(own extent.List, want *Piece) (changes []Change) {
 	var spans []extent.Span
-	runs := keepPlaces(own, want.Runs)
+	runs := KeepPlaces(own, want.Runs)
 	eachPair(own, runs, func(start, end uint64, a, b *extent.Extent) {
 		if !same(a, b) {
 			spans = append(spans, extent.Span{Layer: want.Layer, Start: extent.RoundDown(start), End: extent.RoundUp(end)})
@@ -180,9 +183,9 @@ func Rewrite(own extent.List, want *Piece) (changes []Change) {
 	return changes
 }
 
-// keepPlaces returns wanted runs in which a disk keeps the blocks that it has itself, or in a later stripe.
+// KeepPlaces returns wanted runs in which a disk keeps the blocks that it has itself, or in a later stripe.
 // Only a release may replace those, because it has just verified its stripe (I-16).
-func keepPlaces(own, want extent.List) extent.List {
+func KeepPlaces(own, want extent.List) extent.List {
 	var kept extent.List
 	eachPair(own, want, func(start, end uint64, a, b *extent.Extent) {
 		if a != nil && b != nil && a.Version == b.Version && b.Kind == extent.Cold && (a.Kind == extent.Data || a.Stripe > b.Stripe) {

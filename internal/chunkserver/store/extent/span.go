@@ -25,6 +25,8 @@ type Block struct {
 	Hash uint64
 	// Data is the block as it was written, even if zeros have cut it since. It is nil until it has been found.
 	Data []byte
+	// Unreachable says that a disk has the block in a stripe, which it cannot read now.
+	Unreachable bool
 }
 
 // Move passes whole blocks to another layer, as far as they have a version.
