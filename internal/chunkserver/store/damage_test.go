@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/storetest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -114,4 +115,12 @@ func TestAnyOneDamagedSectorAfterAPowerLossSpoilsAtMostOneBlock(t *testing.T) {
 			return nil
 		})
 	})
+}
+
+// I-16.
+func TestAnUnsyncedWriteIsReadFromMemoryIfTheJournalIsDamaged(t *testing.T) {
+	mem := disk(200 * mib)
+	s := create(t, store.Config{FS: mem, Manual: true})
+	must(t, errors.Join(write(s, 1, 0, 2*block, 1), mem.Overwrite(path.Join(dir, "journal"), make([]byte, 16*block), 0)))
+	mustRead(t, s, 1, 0, 2*block, 1)
 }

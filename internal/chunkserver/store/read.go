@@ -9,7 +9,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/store/journal"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 )
 
@@ -273,14 +272,14 @@ func (s *Store) readJournal(e *extent.Extent, blocks []byte) bool {
 	}
 	intact := true
 	for b := range e.Blocks() {
-		block, ok := blocks[b*extent.BlockSize:][:extent.BlockSize], false
-		for c := 0; c < journal.Copies && !ok; c++ {
-			ok = s.journal.ReadAt(c, block, e.Offset+uint64(b)*extent.BlockSize) == nil && e.Sums.Matches(b, blocks)
+		block, offset := blocks[b*extent.BlockSize:][:extent.BlockSize], e.Offset+uint64(b)*extent.BlockSize
+		if s.journal.ReadAt(0, block, offset) == nil && e.Sums.Matches(b, blocks) {
+			continue
 		}
-		if !ok {
+		if s.journal.ReadSecond(block, offset); !e.Sums.Matches(b, blocks) {
 			clear(block) // the ring may have another group's data here by now
+			intact = false
 		}
-		intact = intact && ok
 	}
 	return intact
 }

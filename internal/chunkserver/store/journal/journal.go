@@ -57,8 +57,10 @@ type Journal struct {
 	// pending is the end of the journal, from the page boundary pendingAt on. Only the first copy has it.
 	pending   []byte
 	pendingAt uint64
-	spare     []byte
-	err       error
+	// spare has the pages of the last flush, from spareAt on.
+	spare   []byte
+	spareAt uint64
+	err     error
 }
 
 // Append adds a record. It returns the record's offset and its end.
@@ -104,7 +106,7 @@ func (j *Journal) flush() (end uint64, err error) {
 	j.mu.Lock()
 	end, err = j.end(), j.err
 	pages, at := padded(j.pending), j.pendingAt
-	j.pending, j.pendingAt, j.spare = j.spare[:0], roundUp(end), pages
+	j.pending, j.pendingAt, j.spare, j.spareAt = j.spare[:0], roundUp(end), pages, at
 	j.mu.Unlock()
 	if err == nil {
 		err = j.write(1, pages, at)
@@ -118,6 +120,20 @@ func (j *Journal) flush() (end uint64, err error) {
 		j.err = err
 	}
 	return end, err
+}
+
+// ReadSecond reads from the second copy, including what has not reached the file yet. The caller must verify the bytes.
+func (j *Journal) ReadSecond(p []byte, offset uint64) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	_ = j.ReadAt(1, p, offset) // the bytes may be in memory
+	overlay := func(b []byte, at uint64) {
+		if start := max(offset, at); start < min(offset+uint64(len(p)), at+uint64(len(b))) {
+			copy(p[start-offset:], b[start-at:])
+		}
+	}
+	overlay(j.spare, j.spareAt)
+	overlay(j.pending, j.pendingAt)
 }
 
 // Release allows the records before an offset to be overwritten.
