@@ -262,7 +262,7 @@ var longStages = []stage{
 	},
 	{
 		name: "takeover", subject: "all takeovers of two and three replicas after a few operations and faults", budget: 3 * time.Minute,
-		packages: "./test/model/takeover", short: "-faults2=2 -faults3=1", long: "-faults2=3 -faults3=2", noRepeat: true,
+		packages: "./test/model/takeover", short: "-faults=2", long: "-faults=3", noRepeat: true,
 	},
 	{
 		name: "backup-peers", subject: "backups to Ashlar's S3, to SeaweedFS, and from the console to MinIO with a private CA", budget: 3 * time.Minute,

@@ -17,7 +17,7 @@ import (
 
 const (
 	// layerCount is 1 more than the highest layer.
-	layerCount    = 5
+	layerCount    = 7
 	operationsMax = 3
 	life          = 1
 )
@@ -216,7 +216,7 @@ func (d *disk) Life() uint64                       { return life }
 func (d *disk) Incomplete() string                 { return "" }
 func (d *disk) Full() bool                         { return false }
 func (d *disk) Values() (map[string]string, error) { return d.now().values, nil }
-func (d *disk) Layers() ([]ashlar.LayerID, error)  { return []ashlar.LayerID{1, 2, 3, 4}, nil }
+func (d *disk) Layers() ([]ashlar.LayerID, error)  { return []ashlar.LayerID{1, 2, 3, 4, 5, 6}, nil }
 func (d *disk) Sums(*extent.Extent) extent.Sums    { return nil }
 
 func (d *disk) Family(ashlar.LayerID) ([]ashlar.LayerID, error) { return d.Layers() }

@@ -59,7 +59,7 @@ func (x *explorer) remember(s state, primary int, explore func() future) future 
 			for _, m := range d.images {
 				b = coding.AppendFixed(b, m.hash)
 			}
-		// No fault follows the last takeover, so it does not matter what is synced, or whether another replica is unclean.
+		// No fault follows the last takeover, so only what that one reads counts.
 		case i == primary:
 			b = coding.AppendUints(coding.AppendFixed(b, now.withoutPast), now.state.Life, uint64(len(now.state.InSync)))
 		case d.left == 0 || s.asksFormer(primary):

@@ -27,10 +27,14 @@ func initial() *image {
 }
 
 // operations returns the operations with some names. They write the first, the second or both blocks of the top layer, or change layers.
+// It returns nil if a primary would refuse one.
 func operations(names string) (ops []*protocol.Op) {
 	top, m := ashlar.LayerID(2), initial()
 	for name := range strings.FieldsSeq(names) {
 		op, record := new(protocol.Op), m.layers[top].record
+		if name == "merge" && (!m.layers[1].record.Live() || !m.layers[2].record.Live()) || name != "merge" && name != "create" && !record.Live() {
+			return nil
+		}
 		write := func(first, end uint64) {
 			op.Changes = protocol.WriteChanges(extent.Span{Layer: top, Start: first * extent.BlockSize, End: end * extent.BlockSize}, nil, make([]byte, (end-first)*extent.BlockSize), nil)
 			op.Layer, op.Receipt = record, protocol.Receipt{Session: 1, Seq: uint64(len(ops) + 1)}
@@ -43,7 +47,8 @@ func operations(names string) (ops []*protocol.Op) {
 		case "both":
 			write(0, 2)
 		case "create":
-			top, record = 4, protocol.Layer{Family: 4}
+			top = max(top+1, 4)
+			record = protocol.Layer{Family: top}
 			write(0, 1)
 		case "truncate":
 			cut.Zeros = []extent.Span{{Start: 100, End: extent.Endless}}
@@ -62,6 +67,17 @@ func operations(names string) (ops []*protocol.Op) {
 		ops, m = append(ops, op), m.with(editOf(op, op.Changes))
 	}
 	return ops
+}
+
+// allSequences returns the names of all sequences of up to operationsMax operations.
+func allSequences(prefix []string) (all []string) {
+	for name := range strings.FieldsSeq("first second both create truncate freeze merge delete") {
+		names := append(slices.Clip(prefix), name)
+		if text := strings.Join(names, " "); len(names) <= operationsMax && operations(text) != nil {
+			all = append(append(all, text), allSequences(names)...)
+		}
+	}
+	return all
 }
 
 func editOf(op *protocol.Op, changes []protocol.Change) replica.Edit {

@@ -13,12 +13,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 )
 
-var (
-	faultsOfTwo   = flag.Int("faults2", 1, "the number of faults with two replicas")
-	faultsOfThree = flag.Int("faults3", 1, "the number of faults with three replicas")
-)
+var faults = flag.Int("faults", 1, "the number of faults after the main sequences of operations")
 
-// sequences has each kind of operation before and after a write that it waits for, and beside one that it does not.
+// sequences has the main ones: each kind of operation before and after a write that it waits for, and beside one that it does not.
 var sequences = []string{
 	"first", "truncate", "freeze", "merge", "delete",
 	"first second", "both first", "both truncate", "both freeze", "both merge", "both delete", "truncate both", "freeze both", "merge both", "merge create",
@@ -257,18 +254,36 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+func explore(t *testing.T, replicas int, names string, faults int) {
+	t.Helper()
+	t.Run(fmt.Sprint(replicas, " replicas/", names), func(t *testing.T) {
+		t.Parallel()
+		x := &explorer{t: t, initial: initial(), ops: operations(names), faults: faults, futures: map[uint64]future{}, contents: map[string]*content{}}
+		x.addOutcomes(x.initial, nil)
+		for p, disks := range x.startStates(replicas) {
+			x.fail(state{promises: p, disks: disks, path: &path{event: names, disks: disks}})
+		}
+		t.Logf("%s: %d takeovers", t.Name(), x.takeovers)
+	})
+}
+
+// The other sequences get one fault less than the main ones with two replicas, and two less with three.
 func TestEveryTakeoverKeepsItsPromises(t *testing.T) {
-	for replicas, faults := range map[int]int{2: *faultsOfTwo, 3: *faultsOfThree} {
-		for _, names := range sequences {
-			t.Run(fmt.Sprint(replicas, " replicas/", names), func(t *testing.T) {
-				t.Parallel()
-				x := &explorer{t: t, initial: initial(), ops: operations(names), faults: faults, futures: map[uint64]future{}, contents: map[string]*content{}}
-				x.addOutcomes(x.initial, nil)
-				for p, disks := range x.startStates(replicas) {
-					x.fail(state{promises: p, disks: disks, path: &path{event: names, disks: disks}})
-				}
-				t.Logf("%s: %d takeovers, %d states, %d images", t.Name(), x.takeovers, len(x.futures), len(x.initial.known))
-			})
+	for _, names := range allSequences(nil) {
+		for replicas := 2; replicas <= 3; replicas++ {
+			if slices.Contains(sequences, names) {
+				explore(t, replicas, names, *faults)
+			} else if *faults >= replicas {
+				explore(t, replicas, names, *faults+1-replicas)
+			}
 		}
 	}
+}
+
+func TestAReceiptIsNotConfirmedAfterAnInterruptedTakeoverHasDroppedItsWrite(t *testing.T) {
+	explore(t, 3, "first", 3)
+}
+
+func TestAFormerReplicaDoesNotReviveAMerge(t *testing.T) {
+	explore(t, 3, "merge create", 2)
 }
