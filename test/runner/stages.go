@@ -99,7 +99,7 @@ var fullStages = []stage{
 	},
 	{
 		name: "released-all", subject: "all stored clusters, the upgrade, and the refusal of an unsupported client", budget: 12 * time.Minute,
-		packages: "./test/released", flags: integration + " -parallel=4", setup: systemPackages,
+		packages: "./test/released ./internal/chunkserver/oldstore", flags: integration + " -parallel=4", setup: systemPackages,
 	},
 	{
 		name: "damage", subject: "damage to each structure of each kind of file on one node", budget: 3 * time.Minute,

@@ -76,7 +76,7 @@ func TestEveryDecoderPackageHasAFuzzTarget(t *testing.T) {
 
 // decoders are the packages that read what others wrote: files and messages.
 var decoders = []string{
-	"internal/wire", "internal/wire/backupfile", "internal/wire/backupfile/agefile", "internal/transport/rpc", "internal/config", "internal/sys/vfs/header", "internal/master/consensus/wal", "internal/chunkserver/chunkstore", "internal/chunkserver/store", "internal/chunkserver/store/index", "internal/chunkserver/store/journal", "internal/chunkserver/stripe", "internal/chunkserver/shardstore", "internal/monitor/activity/history",
+	"internal/wire", "internal/wire/backupfile", "internal/wire/backupfile/agefile", "internal/transport/rpc", "internal/config", "internal/sys/vfs/header", "internal/master/consensus/wal", "internal/chunkserver/chunkstore", "internal/chunkserver/oldstore", "internal/chunkserver/store", "internal/chunkserver/store/index", "internal/chunkserver/store/journal", "internal/chunkserver/stripe", "internal/chunkserver/shardstore", "internal/monitor/activity/history",
 	"internal/gateway/nbd", "internal/gateway/nfs/xdr", "internal/gateway/nfs/oncrpc", "internal/gateway/nfs/oncrpc/krb5", "internal/gateway/nfs", "internal/gateway/nfs/exportfs", "internal/gateway/iscsi/scsi", "internal/gateway/iscsi", "internal/gateway/iscsi/pdu", "internal/gateway/iscsi/tgtadm",
 	"internal/gateway/address", "internal/gateway/address/neighbour", "internal/gateway/dns", "internal/gateway/smb", "internal/gateway/smb/smbconf",
 	"internal/gateway/s3/sigv4", "internal/gateway/s3/checksum", "internal/gateway/s3/s3xml", "internal/gateway/s3/policy", "internal/gateway/s3/cors", "internal/gateway/s3/postform", "internal/gateway/s3/lifecycle",
