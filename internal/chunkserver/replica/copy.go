@@ -55,19 +55,18 @@ func (l *link) copy(m *protocol.Copy, reply *protocol.Reply) error {
 	for _, want := range m.Pieces {
 		want, err := t.withPlacesAbove(want)
 		if err == nil {
-			err = t.eachPart(want, func(own, want *protocol.Piece) { changes = append(changes, protocol.Rewrite(own.Runs, want)...) })
+			err = t.eachPart(want, func(own, want *protocol.Piece) {
+				if m.Keep && protocol.KeepLater(own.Runs, want) {
+					reply.Spans = append(reply.Spans, want.Span)
+				}
+				changes = append(changes, protocol.Rewrite(own.Runs, want)...)
+			})
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return t.apply(slices.DeleteFunc(changes, func(c protocol.Change) bool {
-		postponed := m.Keep && c.Kind == protocol.Erase
-		if postponed {
-			reply.Spans = append(reply.Spans, c.Span)
-		}
-		return postponed
-	}))
+	return t.apply(changes)
 }
 
 // withPlacesAbove returns a piece whose cold blocks stay where the higher layers of this disk have them.

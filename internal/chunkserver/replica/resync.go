@@ -87,8 +87,8 @@ func (t *term) equalize(own, p *peer) error {
 		different, err = t.compare(p, &obsolete)
 		dropped = append(dropped, different...)
 	}
-	// A syncing replica's extents go last too, because another layer may still need their blocks (I-16). An
-	// in-sync replica can serve after any step, so each of its blocks must change at once.
+	// A syncing replica also gives up its later blocks last, because the primary may have them in another layer (I-16).
+	// An in-sync replica can serve after any step, so each of its blocks must change at once.
 	syncing := slices.Contains(members(t.config, ashlar.Syncing), p.disk)
 	var surplus []extent.Span
 	for len(live) > 0 && err == nil {
@@ -142,7 +142,7 @@ func (t *term) compare(p *peer, spans *[]extent.Span) (different []extent.Span, 
 	return different, nil
 }
 
-// copy makes a replica equal to the primary in some spans. With keep it removes no extents, and returns their spans instead.
+// copy makes a replica equal to the primary in some spans. With keep it spares the later blocks of the replica, and returns their spans.
 func (t *term) copy(p *peer, spans []extent.Span, keep bool) (kept []extent.Span, err error) {
 	return t.send(p, spans, protocol.ForCopying, t.Limits.PieceBytes, func(m *protocol.Copy) protocol.Request {
 		m.Keep = keep

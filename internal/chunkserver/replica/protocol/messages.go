@@ -90,7 +90,7 @@ type Copy struct {
 	// At is the version of the group's last operation.
 	At     extent.Version
 	Pieces []*Piece
-	// Keep postpones the removal of extents that the pieces lack. The reply has their Spans.
+	// Keep postpones the removal of blocks, and their replacement by older versions. The reply has Spans that contain them.
 	Keep bool
 }
 

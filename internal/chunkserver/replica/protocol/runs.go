@@ -159,6 +159,20 @@ func Highest(own, other extent.List) extent.List {
 	return choose(own, other, older)
 }
 
+// KeepLater gives a piece the own blocks that it would remove, or replace by an older version. It reports whether there are any.
+func KeepLater(own extent.List, want *Piece) bool {
+	var later extent.List
+	eachPair(own, want.Runs, func(start, end uint64, a, b *extent.Extent) {
+		if start = extent.RoundUp(start); start < end && a != nil && a.Kind != extent.Zero && older(b, a) {
+			run := a.Slice(start, extent.RoundUp(end))
+			run.End = extent.RoundUp(run.End)
+			later = AppendRun(later, run)
+		}
+	})
+	want.Runs = later.Over(want.Runs)
+	return later != nil
+}
+
 // Older reports whether another replica has a higher version at any position.
 func Older(own, other extent.List) (found bool) {
 	eachPair(own, other, func(_, _ uint64, a, b *extent.Extent) { found = found || b != nil && older(a, b) })
