@@ -267,6 +267,26 @@ func TestDeletingALayerThatALostMergeBringsBackKeepsTheSurvivor(t *testing.T) {
 	mustRead(t, s, 2, 0, block, 1)
 }
 
+func TestARestoredIndexCompletesABlockWhoseTruncationIsLost(t *testing.T) {
+	mem := disk(200 * mib)
+	c := store.Config{FS: mem, Dir: dir, Engine: sortedtest.Engine{}, Manual: true}
+	s := create(t, c)
+	must(t, errors.Join(write(s, 1, 0, 2*block, 1), s.Checkpoint()))
+	archive := files(t, mem, "archive")[0]
+	before, err := mem.Stat(archive)
+	must(t, err)
+	zeroAt := before.Size()
+	must(t, errors.Join(commit(s, func(t *store.Txn) { t.Zero(1, block+100, 3*block, extent.Version{Op: 2}) }), s.Checkpoint(), write(s, 1, 0, block, 3), s.Close()))
+	remove(t, mem, "index-0", "index-1")
+	must(t, mem.MakeUnreadable(archive, zeroAt))
+	s, err = store.Open(c)
+	must(t, err)
+	defer s.Abandon()
+	if list, _, err := s.Scan(1, extent.Whole(1), 10); err != nil || len(list) != 3 || list[2].Kind != extent.Zero || list.End() != 2*block {
+		t.Errorf("the layer has %+v, expected zeros to the end of its second block: %v", list, err)
+	}
+}
+
 func TestTheLifeChangesOnlyIfUnsyncedTransactionsMayBeGone(t *testing.T) {
 	damage := func(name string, offset func(*store.Store) int64) func(*store.Store, *store.Config) error {
 		return func(s *store.Store, c *store.Config) error {

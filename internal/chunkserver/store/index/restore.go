@@ -222,7 +222,17 @@ func (r *recount) visit(key, value []byte) {
 			e = e.Slice(from, e.End)
 			r.fixes = append(r.fixes, sorted.Op{Key: key, Value: e.Append(nil)})
 		}
+		r.completeBlock(e.Start)
 		r.add(group, e)
+	}
+}
+
+// completeBlock adds zeros if the last extent ends inside a block, and a lost commit has left a gap there before the next one.
+func (r *recount) completeBlock(next uint64) {
+	zeros := extent.Extent{Start: r.last.End, End: min(next, extent.RoundUp(r.last.End)), Version: r.last.Version, Time: r.last.Time, Kind: extent.Zero}
+	if zeros.Start < zeros.End {
+		r.fixes = append(r.fixes, sorted.Op{Key: r.part.extentKey(zeros.End), Value: zeros.Append(nil)})
+		r.add(r.part.Home.Group, zeros)
 	}
 }
 
@@ -260,7 +270,7 @@ func (r *recount) add(group uint64, e extent.Extent) {
 }
 
 func (r *recount) finishPart() {
-	if r.counts.Extents > 0 {
+	if r.completeBlock(extent.Endless); r.counts.Extents > 0 {
 		r.fixes = append(r.fixes, sorted.Op{Key: r.part.key(), Value: r.counts.append(nil)})
 	}
 	r.counts, r.last = Counts{}, extent.Extent{}
