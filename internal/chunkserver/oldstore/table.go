@@ -56,6 +56,10 @@ type write struct {
 	firstSum uint32
 }
 
+func (w *write) overlaps(offset, n int) bool {
+	return int(w.Off) < offset+n && offset < int(w.Off)+int(w.Len)
+}
+
 // cell is the bound of a page that includes unsynced writes.
 type cell struct {
 	bound
