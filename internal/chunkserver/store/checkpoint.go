@@ -121,6 +121,11 @@ func (c *checkpoint) run() {
 			c.SetLayer(key, m.layers[key])
 		}
 	}
+	for _, left := range m.left {
+		if live(left.layer.Group) && m.layers[left.layer] != nil {
+			c.AddToFamily(left.layer, left.family)
+		}
+	}
 	for _, p := range m.deleted {
 		c.DeletePart(p)
 	}

@@ -14,8 +14,15 @@ type memtable struct {
 	layers  map[index.LayerKey]*index.Layer // nil for a deleted layer
 	parts   map[index.Part]*partChanges
 	deleted []index.Part
+	// left has the families that layers have left, and that no earlier memtable names.
+	left []membership
 	// journalBytes is the size of the blocks that were written only to the journal.
 	journalBytes uint64
+}
+
+type membership struct {
+	layer  index.LayerKey
+	family ashlar.LayerID
 }
 
 type groupChanges struct {
@@ -43,6 +50,14 @@ func (m *memtable) group(serial uint64, id ashlar.PGID) *groupChanges {
 		m.groups[serial] = g
 	}
 	return g
+}
+
+// setLayer stores a layer, or deletes it if l is nil.
+func (m *memtable) setLayer(key index.LayerKey, l *index.Layer) {
+	if old := m.layers[key]; old != nil && l != nil && old.Family != l.Family {
+		m.left = append(m.left, membership{key, old.Family})
+	}
+	m.layers[key] = l
 }
 
 // put adds an extent to a part, and removes what it covers.

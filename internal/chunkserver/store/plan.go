@@ -249,7 +249,7 @@ func (p *plan) apply(g *group, payload uint64) {
 		}
 	}
 	for id, l := range p.layers {
-		m.layers[index.LayerKey{Group: p.serial, ID: id}] = l
+		m.setLayer(index.LayerKey{Group: p.serial, ID: id}, l)
 	}
 	for _, put := range p.puts {
 		if e := put.extent; put.erase {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -310,4 +311,18 @@ func TestMisuseGetsAnErrorOfItsOwnKind(t *testing.T) {
 	wantKind(t, err, ashlar.NotExist)
 	c.Sizes.Writers = -1
 	wantKind(t, store.Create(c), ashlar.Invalid)
+}
+
+// I-16.
+func TestALayerIsFoundInAFamilyThatItHasLeft(t *testing.T) {
+	s := create(t, store.Config{FS: disk(200 * mib), Manual: true})
+	for _, family := range []ashlar.LayerID{1, 2} {
+		must(t, commit(s, func(t *store.Txn) { t.SetLayer(2, index.Record{Family: family}) }))
+	}
+	for _, when := range []string{"before", "after"} {
+		if got, err := s.Family(1, 1); err != nil || !slices.Equal(got, []ashlar.LayerID{2}) {
+			t.Errorf("%s a checkpoint, the family has the layers %v: %v", when, got, err)
+		}
+		must(t, s.Checkpoint())
+	}
 }

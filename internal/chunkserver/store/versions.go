@@ -150,7 +150,7 @@ func (s *Store) Verify(id ashlar.PGID, spans []extent.Span) (suspects []extent.B
 	return suspects, s.Failed()
 }
 
-// Family returns the layers of a family in ascending order.
+// Family returns the layers that are or were in a family, in ascending order. A layer that has left it can still have its blocks.
 func (s *Store) Family(id ashlar.PGID, family ashlar.LayerID) (members []ashlar.LayerID, err error) {
 	serial, candidates := s.group(id).serial.Load(), []ashlar.LayerID{family}
 	s.memtables(func(m *memtable) {
@@ -159,17 +159,22 @@ func (s *Store) Family(id ashlar.PGID, family ashlar.LayerID) (members []ashlar.
 				candidates = append(candidates, key.ID)
 			}
 		}
+		for _, left := range m.left {
+			if left.layer.Group == serial && left.family == family {
+				candidates = append(candidates, left.layer.ID)
+			}
+		}
 	})
 	if candidates, err = s.index.AppendFamily(candidates, serial, family); err != nil {
 		return nil, err
 	}
 	slices.Sort(candidates)
 	for _, layer := range slices.Compact(candidates) {
-		r, ok, err := s.Layer(id, layer)
+		_, ok, err := s.Layer(id, layer)
 		if err != nil {
 			return nil, err
 		}
-		if ok && r.Family == family {
+		if ok {
 			members = append(members, layer)
 		}
 	}

@@ -114,11 +114,16 @@ func (e *Edit) SetLayer(k LayerKey, l *Layer) {
 		e.delete(k.key())
 		return
 	}
-	if l.Family != k.ID {
-		e.set(k.familyKey(l.Family), nil)
-	}
+	e.AddToFamily(k, l.Family)
 	if e.set(k.key(), l.append(nil)); len(l.Parts) > 1 {
 		e.set(k.foldKey(), nil)
+	}
+}
+
+// AddToFamily records that a layer is or was in a family.
+func (e *Edit) AddToFamily(k LayerKey, family ashlar.LayerID) {
+	if family != k.ID {
+		e.set(k.familyKey(family), nil)
 	}
 }
 
