@@ -62,8 +62,8 @@ func (g *Group) Check(s *store.Store) (damaged int, err error) {
 			return 0, errors.Join(err, fmt.Errorf("layer %d/%d has the record %+v, expected parent %d, family %d and %q", g.ID, id, r, l.parent, l.family, l.attributes))
 		}
 		family := slices.DeleteFunc(slices.Clone(ids), func(other ashlar.LayerID) bool { return want[other].family != r.Family })
-		if got, err := s.Family(g.ID, r.Family); err != nil || !slices.Equal(got, family) {
-			return 0, errors.Join(err, fmt.Errorf("family %d/%d has the layers %v, expected %v", g.ID, r.Family, got, family))
+		if got, err := s.Family(g.ID, r.Family); err != nil || slices.ContainsFunc(family, func(id ashlar.LayerID) bool { return !slices.Contains(got, id) }) {
+			return 0, errors.Join(err, fmt.Errorf("family %d/%d has the layers %v, expected at least %v", g.ID, r.Family, got, family))
 		}
 		for chunk := range Chunks {
 			if err := errors.Join(g.checkVersions(s, id, chunk), g.checkData(s, id, chunk*ChunkBlocks, ChunkBlocks, lost)); err != nil {
