@@ -202,9 +202,9 @@ func (r *Replica) Confirm() error {
 	})
 }
 
-// unsettled reports whether the replica may differ from the group's state at its mark.
+// unsettled reports whether the replica may differ from one that has left the in-sync set without missing a change.
 func (r *Replica) unsettled(s protocol.State) (bool, error) {
-	spans, complete, err := r.Disk.Changes(s.Mark())
+	spans, complete, err := r.Disk.Changes(s.Agreed())
 	return len(spans) > 0 || !complete || s.Unclean(r.Disk.Life()), err
 }
 

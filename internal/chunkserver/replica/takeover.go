@@ -59,6 +59,7 @@ func (t *term) takeOver() (err error) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.sequencer, t.peers = protocol.NewSequencer(join.Mark, t.Limits.MarkOps), peers
+		t.markSoon() // it tells the replicas that the takeover is complete
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package takeover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -50,12 +51,11 @@ func start(disks []disk, primary int, epoch ashlar.Epoch, nonce uint64, former f
 	for _, r := range g.replicas {
 		r.Configure(config)
 	}
-	for g.runTask() {
+	var err error
+	for serves := false; !serves && g.runTask(); serves = err == nil {
+		err = g.replicas[primary].Cut(epoch, protocol.Cut{Layer: 1}) // this changes nothing
 	}
-	// This request changes nothing, but fails unless the primary serves.
-	if err := g.replicas[primary].Cut(epoch, protocol.Cut{Layer: 1}); g.err == nil {
-		g.err = err
-	}
+	g.err = cmp.Or(g.err, err)
 	return g
 }
 

@@ -68,6 +68,17 @@ func (s State) Mark() extent.Version {
 	return s.History[len(s.History)-1].Last
 }
 
+// Agreed returns the last mark that all in-sync replicas are known to have reached. That is not so for the start of
+// a term until the term has a stable mark, because its takeover may have been interrupted.
+func (s State) Agreed() extent.Version {
+	for _, p := range slices.Backward(s.History) {
+		if Term(p.Last) == Term(s.Stable) {
+			return p.Last
+		}
+	}
+	return s.Stable
+}
+
 // Unclean reports whether the replica may have lost unsynced changes.
 func (s State) Unclean(life uint64) bool { return s.Life != 0 && s.Life != life }
 
