@@ -250,16 +250,9 @@ func TestDeletingALayerThatALostMergeBringsBackKeepsTheSurvivor(t *testing.T) {
 	c := store.Config{FS: mem, Dir: dir, Engine: sortedtest.Engine{}, Manual: true}
 	s := create(t, c)
 	must(t, errors.Join(write(s, 1, 0, block, 1), commit(s, func(t *store.Txn) { t.SetLayer(2, index.Record{Parent: 1}) }), s.Checkpoint()))
-	archive := files(t, mem, "archive")[0]
-	before, err := mem.Stat(archive)
-	must(t, err)
-	mergeAt := before.Size()
+	mergeAt := archiveEnd(t, mem)
 	must(t, errors.Join(commit(s, func(t *store.Txn) { t.Merge(1, 2, 2, extent.Version{Op: 2}) }), s.Settle(), s.Close()))
-	remove(t, mem, "index-0", "index-1")
-	must(t, mem.MakeUnreadable(archive, mergeAt))
-	s, err = store.Open(c)
-	must(t, err)
-	defer s.Abandon()
+	s = restoreWithout(t, c, mem, mergeAt)
 	if s.Incomplete() == "" {
 		t.Fatal("the store does not report the loss")
 	}
@@ -267,21 +260,46 @@ func TestDeletingALayerThatALostMergeBringsBackKeepsTheSurvivor(t *testing.T) {
 	mustRead(t, s, 2, 0, block, 1)
 }
 
+func TestALayerThatALostMergeBringsBackDoesNotChangeLater(t *testing.T) {
+	mem := disk(200 * mib)
+	c := store.Config{FS: mem, Dir: dir, Engine: sortedtest.Engine{}, Manual: true}
+	s := create(t, c)
+	must(t, errors.Join(write(s, 1, 0, block, 1), commit(s, func(t *store.Txn) { t.SetLayer(2, index.Record{Parent: 1}) }), s.Checkpoint()))
+	mergeAt := archiveEnd(t, mem)
+	must(t, errors.Join(commit(s, func(t *store.Txn) { t.Merge(1, 2, 2, extent.Version{Op: 2}) }), s.Checkpoint()))
+	must(t, errors.Join(commit(s, func(t *store.Txn) { t.DeleteLayer(2) }), s.Close()))
+	s = restoreWithout(t, c, mem, mergeAt)
+	before, _, err := s.Scan(1, extent.Whole(1), 10)
+	must(t, errors.Join(err, s.MarkComplete(), s.Settle()))
+	if after, _, err := s.Scan(1, extent.Whole(1), 10); err != nil || len(after) != len(before) {
+		t.Errorf("the layer had %v, and now has %v: %v", before, after, err)
+	}
+}
+
+func archiveEnd(t *testing.T, mem *vfs.Mem) int64 {
+	info, err := mem.Stat(files(t, mem, "archive")[0])
+	must(t, err)
+	return info.Size()
+}
+
+// restoreWithout opens a store after the loss of both copies of its index, and of the commit at an offset of its archive.
+func restoreWithout(t *testing.T, c store.Config, mem *vfs.Mem, offset int64) *store.Store {
+	remove(t, mem, "index-0", "index-1")
+	must(t, mem.MakeUnreadable(files(t, mem, "archive")[0], offset))
+	s, err := store.Open(c)
+	must(t, err)
+	t.Cleanup(s.Abandon)
+	return s
+}
+
 func TestARestoredIndexCompletesABlockWhoseTruncationIsLost(t *testing.T) {
 	mem := disk(200 * mib)
 	c := store.Config{FS: mem, Dir: dir, Engine: sortedtest.Engine{}, Manual: true}
 	s := create(t, c)
 	must(t, errors.Join(write(s, 1, 0, 2*block, 1), s.Checkpoint()))
-	archive := files(t, mem, "archive")[0]
-	before, err := mem.Stat(archive)
-	must(t, err)
-	zeroAt := before.Size()
+	zeroAt := archiveEnd(t, mem)
 	must(t, errors.Join(commit(s, func(t *store.Txn) { t.Zero(1, block+100, 3*block, extent.Version{Op: 2}) }), s.Checkpoint(), write(s, 1, 0, block, 3), s.Close()))
-	remove(t, mem, "index-0", "index-1")
-	must(t, mem.MakeUnreadable(archive, zeroAt))
-	s, err = store.Open(c)
-	must(t, err)
-	defer s.Abandon()
+	s = restoreWithout(t, c, mem, zeroAt)
 	if list, _, err := s.Scan(1, extent.Whole(1), 10); err != nil || len(list) != 3 || list[2].Kind != extent.Zero || list.End() != 2*block {
 		t.Errorf("the layer has %+v, expected zeros to the end of its second block: %v", list, err)
 	}

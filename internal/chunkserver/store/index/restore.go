@@ -237,19 +237,22 @@ func (r *recount) completeBlock(next uint64) {
 }
 
 // claimParts gives each part to one layer. If a merge is lost, the layer that it deleted still names parts of
-// the survivor, whose version is later. Deleting that layer again would delete the survivor's extents.
+// the survivor, whose version is later. Deleting that layer again would delete the survivor's extents. If the
+// survivor was deleted since, the cleaner is about to remove them.
 func (r *recount) claimParts(l owner) {
 	if r.owners == nil || r.ownersGroup != l.key.Group {
 		r.owners, r.ownersGroup = map[Part]owner{}, l.key.Group
 	}
 	for _, p := range slices.Clone(l.Parts) {
+		_, deleted, err := r.to.Get(garbageKey(p.key()))
+		r.check(err)
 		loser, shared := r.owners[p]
-		if shared && loser.Version.Compare(l.Version) > 0 {
+		if deleted || shared && loser.Version.Compare(l.Version) > 0 {
 			loser = l
 		} else {
 			r.owners[p] = l
 		}
-		if shared {
+		if shared || deleted {
 			loser.Parts, loser.Target = slices.DeleteFunc(loser.Parts, func(q Part) bool { return q == p }), 0
 			r.fixes = append(r.fixes, sorted.Op{Key: loser.key.key(), Value: loser.append(nil), Delete: len(loser.Parts) == 0})
 		}

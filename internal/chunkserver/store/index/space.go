@@ -101,7 +101,9 @@ func (e *Edit) DeletePart(p Part) {
 }
 
 // addGarbage records the common prefix of the rows of a deleted group or part.
-func (e *Edit) addGarbage(prefix []byte) { e.set(append([]byte{tableGarbage}, prefix...), nil) }
+func (e *Edit) addGarbage(prefix []byte) { e.set(garbageKey(prefix), nil) }
+
+func garbageKey(prefix []byte) []byte { return append([]byte{tableGarbage}, prefix...) }
 
 // CollectGarbage removes about limit rows of deleted groups and parts. It returns false if it found nothing to do.
 func (e *Edit) CollectGarbage(limit int) bool {
