@@ -101,8 +101,11 @@ func (t *term) equalize(own, p *peer) error {
 			surplus = append(surplus, kept...)
 		}
 	}
-	if err == nil {
-		_, err = t.copy(p, append(protocol.Union(surplus), dropped...), false)
+	// A copy deletes layers first, so they need their own.
+	for _, spans := range [][]extent.Span{protocol.Union(surplus), dropped} {
+		if err == nil {
+			_, err = t.copy(p, spans, false)
+		}
 	}
 	return err
 }
