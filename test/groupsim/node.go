@@ -295,7 +295,9 @@ func (d slowDisk) Move(mark extent.Version, moves []extent.Move) error {
 }
 
 func (d slowDisk) Release(mark extent.Version, releases []extent.Release) error {
-	d.wait(2 * time.Millisecond)
+	if d.wait(2 * time.Millisecond); d.p.s.counts.damaged {
+		d.p.s.disturbed++ // the stripe can have a block that no disk had when a running read asked for it
+	}
 	return d.finish(d.Disk.Release(mark, releases))
 }
 
