@@ -28,8 +28,8 @@ var mutants = []struct{ name, file, right, wrong string }{
 		"p.state), own, p)", "p.state), own)",
 	},
 	{
-		"4 a takeover confirms receipts without taking the blocks", "replica/protocol/runs.go",
-		"return follows(b.Version, mark) &&", "return false &&",
+		"4 a takeover confirms receipts without taking the blocks", "replica/takeover.go",
+		"runs := protocol.RollForward(own, other, mark)", "runs, other := own, own",
 	},
 	{
 		"5 a resynchronization keeps higher versions", "replica/protocol/runs.go",
