@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The kinds of records in the log of a catalog. The first three are those of an inventory.
+// The kinds of records in the log of a catalog. An inventory has only the first three.
 const (
 	inventoryStart = 1 + iota
 	inventoryChunk
@@ -139,7 +139,7 @@ func newCatalogLog() *catalogLog {
 }
 
 // readCatalogLog reads the log or the inventory, which must reach a frame unless that is 0. If it is damaged,
-// the result has only what is still certain.
+// the result omits the entries that the damage may have outdated.
 func (d *Disk) readCatalogLog(m *marks, frame uint32) (*catalogLog, error) {
 	name, magic := "catalog.log", "ASHLCTLG"
 	if d.catalogID == 0 {

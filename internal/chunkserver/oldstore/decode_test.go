@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// FuzzDecoders passes the same bytes to all decoders, and to those of the records that checksums protect.
+// FuzzDecoders passes the same bytes to all decoders. It calls the record decoders directly, because checksums would stop most inputs.
 func FuzzDecoders(f *testing.F) {
 	f.Add([]byte{setGeneration, 1, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0})
 	f.Add(append([]byte{markSuspect, flagUndecided}, make([]byte, markSize-2)...))

@@ -27,7 +27,7 @@ type doubt struct {
 	cells       []cell
 }
 
-// stop is what is known about the end of the last process that has used a disk.
+// stop describes how the last process that used a disk ended.
 type stop struct {
 	table table
 	marks *marks

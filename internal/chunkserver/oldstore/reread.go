@@ -14,8 +14,8 @@ import (
 // readsMax is the number of times that a read must fail before that counts as damage.
 const readsMax = 6
 
-// rereadFS tells damage from a failure of the whole disk. The importer gives up what is damaged, so an error
-// that can pass must not look like that (I-16).
+// rereadFS tells damage from a failure of the whole disk. Damaged blocks are reported as lost, so a
+// temporary error must not count as damage (I-16).
 type rereadFS struct {
 	vfs.FS
 	dir string

@@ -202,7 +202,8 @@ func (r *Replica) Confirm() error {
 	})
 }
 
-// unsettled reports whether the replica may differ from one that has left the in-sync set without missing a change.
+// unsettled reports whether the replica is unclean or has changes that other replicas may lack. A former member
+// of the in-sync set may then differ from it, although the masters list that member as up to date.
 func (r *Replica) unsettled(s protocol.State) (bool, error) {
 	spans, complete, err := r.Disk.Changes(s.Agreed())
 	return len(spans) > 0 || !complete || s.Unclean(r.Disk.Life()), err

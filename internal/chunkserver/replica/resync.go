@@ -101,7 +101,7 @@ func (t *term) equalize(own, p *peer) error {
 			surplus = append(surplus, kept...)
 		}
 	}
-	// A copy deletes layers first, so they need their own.
+	// A copy deletes layers before it changes blocks, so the obsolete layers go in a separate, last copy.
 	for _, spans := range [][]extent.Span{protocol.Union(surplus), dropped} {
 		if err == nil {
 			_, err = t.copy(p, spans, false)

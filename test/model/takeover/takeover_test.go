@@ -15,7 +15,7 @@ import (
 
 var faults = flag.Int("faults", 1, "the number of faults after the main sequences of operations")
 
-// sequences has the main ones: each kind of operation before and after a write that it waits for, and beside one that it does not.
+// sequences lists the main sequences. They have each kind of operation before and after a conflicting write, and beside an independent write.
 var sequences = []string{
 	"first", "truncate", "freeze", "merge", "delete",
 	"first second", "both first", "both truncate", "both freeze", "both merge", "both delete", "truncate both", "freeze both", "merge both", "merge create",
@@ -207,7 +207,7 @@ func (x *explorer) check(s state, primary int, disks []disk) (f future, err erro
 		}
 	}
 	if !s.allows(f) {
-		err = errors.New("the content differs from what was served, or contradicts the receipts or the promises")
+		err = errors.New("the content differs from earlier reads, or contradicts the receipts or the promises")
 	}
 	return f, err
 }

@@ -122,7 +122,7 @@ func (j *Journal) flush() (end uint64, err error) {
 	return end, err
 }
 
-// ReadSecond reads from the second copy, including what has not reached the file yet. The caller must verify the bytes.
+// ReadSecond reads from the second copy, including buffered bytes. The caller must verify the bytes.
 func (j *Journal) ReadSecond(p []byte, offset uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
