@@ -120,7 +120,7 @@ func (l *incarnation) lookLoop(d *disk) {
 		if d.catalogDropped() {
 			l.cancel(errCatalogDropped)
 		}
-		d.look(d.store)
+		measureSpace(l, d)
 	}
 }
 

@@ -48,7 +48,7 @@ func (g *spaceGate) check(ctx context.Context, w *wire.Write) error {
 	case g.isAllocated(w):
 		return nil
 	}
-	if g.hasTier() && throttleOf(t).FreesSpace() {
+	if hasTier := g.hasTier(); (hasTier || g.hasShardDisk()) && throttleOf(t).FreesSpace(hasTier) {
 		return tier.ErrBacklog
 	}
 	return ashlar.E("write", ashlar.NoSpace, fmt.Sprintf("pg %d", t.group), errors.New("the disk that stores one of the replicas is full or out of inodes"))
@@ -58,6 +58,13 @@ func (g *spaceGate) check(ctx context.Context, w *wire.Write) error {
 func (g *spaceGate) hasTier() bool {
 	m, pool := g.t.l.shards.Map(), g.t.pool()
 	return m != nil && slices.ContainsFunc(m.Policies, func(p wire.TierPolicy) bool { return p.Pool == pool && p.Mode == wire.TierEncode })
+}
+
+// hasShardDisk reports whether the disk of an in-sync replica also stores shards, of any pool.
+func (g *spaceGate) hasShardDisk() bool {
+	t := g.t
+	m, disks := t.l.shards.Map(), append(t.peers(t.epoch()), t.d.number())
+	return m != nil && slices.ContainsFunc(m.Disks, func(d wire.DiskAddr) bool { return slices.Contains(disks, d.Disk) })
 }
 
 // isAllocated reports whether a write changes only allocated blocks.

@@ -25,7 +25,6 @@ func newTierWorkers(l *incarnation) tierWorkers {
 			Disk: d.number(), Store: d.store, Shards: l.shards, Encoder: encoder, Clock: l.s.clk, Log: l.s.log.With("disk", d.path),
 			Retention: limits.StripeRetention, AuditEvery: limits.StripeAudit, MinBytes: limits.StripeMin,
 			Groups: func() []tier.Group { return tierGroups(l, d) },
-			Usage:  func() chunkstore.Usage { return d.size.Load().Usage },
 		})
 	}
 	return workers
@@ -40,6 +39,16 @@ func tierReports(l *incarnation) (out []wire.GroupTier) {
 }
 
 func throttleOf(t *replica) *tier.Throttle { return &t.l.tiers[t.d].Throttle }
+
+// measureSpace updates the figures of a disk, and passes them to its throttle.
+func measureSpace(l *incarnation, d *disk) {
+	// The shards are counted first. Otherwise a concurrent removal would make the disk seem fuller than it is.
+	retired, counted := l.shards.RetiredBytes(d.number())
+	if d.look(d.store); counted {
+		u := d.size.Load()
+		l.tiers[d].Throttle.SetSpace(tier.Space{Total: u.Total - min(u.Total, u.Reserve), Free: u.Free, Retired: retired})
+	}
+}
 
 // tierGroups returns the groups that a disk serves as their primary.
 func tierGroups(l *incarnation, d *disk) (out []tier.Group) {

@@ -63,7 +63,7 @@ func TestTheGroupsOfAnUnconfiguredTierReport(t *testing.T) {
 }
 
 func TestANewEpochOfAShardSetRevealsLostStripes(t *testing.T) {
-	runTierTestWith(t, 24*time.Hour, func(c *tierBed) {
+	runTierTestWith(t, tierRetention, 24*time.Hour, func(c *tierBed) {
 		c.encode()
 		<-time.After(time.Minute)
 		for _, n := range c.nodes[firstHolder+1:] {

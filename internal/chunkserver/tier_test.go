@@ -26,8 +26,14 @@ import (
 type fakeTier struct {
 	policies []wire.TierPolicy
 	sets     []wire.ShardSet
-	report   wire.GroupTier            // of group 1
-	enabled  map[ashlar.SessionID]bool // ReportTier.StripesEnabled
+	report   wire.GroupTier                // of group 1
+	enabled  map[ashlar.SessionID]bool     // ReportTier.StripesEnabled
+	reclaim  map[ashlar.SessionID][]uint32 // ReportTier.ReclaimPools
+}
+
+// holds reports whether a disk is a holder of the set.
+func (f *fakeTier) holds(d ashlar.DiskID) bool {
+	return len(f.sets) > 0 && slices.ContainsFunc(f.sets[0].Holders, func(h wire.ShardHolder) bool { return h.Disk == d })
 }
 
 // reportTier needs f.mu.
@@ -43,9 +49,16 @@ func (f *fakeLeader) reportTier(m *wire.ReportTier, reply *wire.TierMap) error {
 		f.tier.enabled[m.Session] = true
 	}
 	reply.StripesEnabled = len(f.tier.enabled) > 0
+	if f.tier.reclaim == nil {
+		f.tier.reclaim = map[ashlar.SessionID][]uint32{}
+	}
+	f.tier.reclaim[m.Session] = m.ReclaimPools
+	reply.ReclaimPools = slices.Concat(slices.Collect(maps.Values(f.tier.reclaim))...)
 	for _, name := range slices.Sorted(maps.Keys(f.byName)) {
 		for _, d := range f.byName[name].disks {
-			reply.Disks = append(reply.Disks, wire.DiskAddr{Disk: d, Addr: f.byName[name].addr})
+			if f.tier.holds(d) {
+				reply.Disks = append(reply.Disks, wire.DiskAddr{Disk: d, Addr: f.byName[name].addr})
+			}
 		}
 	}
 	b, err := wire.Encode(nil, reply)
@@ -70,15 +83,17 @@ type tierBed struct {
 	shardReads atomic.Int64
 }
 
-func runTierTest(t *testing.T, test func(*tierBed)) { runTierTestWith(t, 5*time.Second, test) }
+func runTierTest(t *testing.T, test func(*tierBed)) {
+	runTierTestWith(t, tierRetention, 5*time.Second, test)
+}
 
-func runTierTestWith(t *testing.T, auditEvery time.Duration, test func(*tierBed)) {
+func runTierTestWith(t *testing.T, retention, auditEvery time.Duration, test func(*tierBed)) {
 	synctest.Test(t, func(t *testing.T) {
 		c, nodes := &tierBed{t: t}, 0
 		c.testbed = newTestbedWith(t, firstHolder+3, func(n *node) {
 			i := nodes
 			nodes++
-			n.limits.StripeRetention, n.limits.StripeAudit = tierRetention, auditEvery
+			n.limits.StripeRetention, n.limits.StripeAudit = retention, auditEvery
 			n.intercept = func(m wire.Message) error {
 				if isMessage[*wire.ReadShard](m) {
 					c.shardReads.Add(1)

@@ -4294,6 +4294,7 @@ func (m *ReportTier) Fields(c *Codec) {
 	List(c, &m.Holdings, tierListMax, func(c *Codec, e *Holding) { e.Fields(c) })
 	List(c, &m.Groups, tierListMax, func(c *Codec, e *GroupTier) { e.Fields(c) })
 	Bool(c, &m.StripesEnabled)
+	List(c, &m.ReclaimPools, tierListMax, func(c *Codec, e *uint32) { U32(c, e) })
 }
 
 func (*TierMap) Kind() Kind { return 1604 }
@@ -4308,6 +4309,7 @@ func (m *TierMap) Fields(c *Codec) {
 	Bool(c, &m.StripesEnabled)
 	U64(c, &m.ScrubEveryMs)
 	U64(c, &m.ScrubBandwidth)
+	List(c, &m.ReclaimPools, tierListMax, func(c *Codec, e *uint32) { U32(c, e) })
 }
 
 func (*WriteShard) Kind() Kind { return 1610 }

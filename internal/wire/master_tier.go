@@ -56,6 +56,8 @@ type ReportTier struct {
 	Groups   []GroupTier `wire:"tierListMax"`
 	// StripesEnabled says that a disk of the node may have references to stripes.
 	StripesEnabled bool
+	// ReclaimPools lists the pools that have retired shards on a disk of the node that is short of space.
+	ReclaimPools []uint32 `wire:"tierListMax"`
 }
 
 // Holding describes the shards that one disk has for one position of a shard set.
@@ -131,6 +133,8 @@ type TierMap struct {
 	StripesEnabled bool
 	// ScrubEveryMs is the period of the automatic scrub, or 0 while that is off or paused. ScrubBandwidth is in bytes per second and disk.
 	ScrubEveryMs, ScrubBandwidth uint64
+	// ReclaimPools is the sorted union of the running nodes' ReportTier.ReclaimPools.
+	ReclaimPools []uint32 `wire:"tierListMax"`
 }
 
 // TierMode says what the primaries of a pool do with its data.

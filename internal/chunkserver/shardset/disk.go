@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
@@ -29,6 +30,7 @@ type disk struct {
 
 	recovered                      chan struct{} // closed when store.Recover has returned
 	wakeFill, wakeDrop, wakeUpkeep chan struct{}
+	counted                        atomic.Bool // count has returned
 
 	mu     sync.Mutex // never held during I/O
 	states map[shardstore.Slot]*slotState
@@ -104,6 +106,7 @@ func (d *disk) run(ctx context.Context) {
 	})
 	defer d.uploads.expire(0)
 	d.count(ctx)
+	d.counted.Store(true)
 	scrub, audit := backgroundScrub{disk: d}, shardstore.NewAudit(d.store)
 	for await(ctx, d.wakeUpkeep) && d.store.Ready() == nil {
 		d.uploads.expire(uploadTimeout)

@@ -84,6 +84,7 @@ func (r *reporter) report(ctx context.Context) error {
 			return errOutOfService(d.ID)
 		}
 		request.Holdings = d.appendHoldings(request.Holdings, old)
+		request.ReclaimPools = d.appendReclaimPools(request.ReclaimPools)
 		request.StripesEnabled = request.StripesEnabled || d.StripesEnabled != nil && d.StripesEnabled()
 	}
 	if r.cfg.Groups != nil {

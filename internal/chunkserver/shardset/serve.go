@@ -10,9 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// shortOfSpacePercent is the free space below which a disk asks for the early removal of retired shards.
-const shortOfSpacePercent = 15
-
 // Requests returns the kinds that Serve handles.
 func Requests() []wire.Kind {
 	return []wire.Kind{
@@ -126,6 +123,5 @@ func (d *disk) list(ctx context.Context, m *wire.ListShards) (*wire.ShardList, e
 	for i := 0; i < len(entries) && m.Set == 0; i++ { // for the group's primary
 		entries[i].Partial = d.hasLostPages(entries[i])
 	}
-	free, total := d.Usage()
-	return &wire.ShardList{Shards: entries, More: more, ShortOfSpace: free < total/100*shortOfSpacePercent}, err
+	return &wire.ShardList{Shards: entries, More: more, ShortOfSpace: d.isShortOfSpace()}, err
 }

@@ -2,6 +2,7 @@ package tier
 
 import (
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -11,14 +12,13 @@ import (
 )
 
 // An audit compares the replicas' references with the primary's, and then deletes unused stripes.
+// A degraded group is audited only to remove retired stripes from disks that are short of space.
 
 const (
 	// Audits take at most one part in auditShare of a worker's time.
 	auditShare = 10
-	// While a group has retired stripes, it is audited after retiredShare times the duration of an audit, but at most
-	// every retiredPause. That frees them when their disks run short of space.
-	retiredShare = 1000
-	retiredPause = 5 * time.Second
+	// A group with retired stripes is audited retentionAudits times during their retention.
+	retentionAudits = 24
 )
 
 // auditState says when a group needs an audit. The zero value needs one at once.
@@ -46,6 +46,11 @@ func (a *auditState) isSettled(mode wire.TierMode, revision uint64) bool {
 	return mode != wire.TierRecall || a.clean && a.empty && a.revision == revision
 }
 
+// mustReclaim reports whether a disk needs the space of a pool's retired stripes, and the group may look for them now.
+func (a *auditState) mustReclaim(m *wire.TierMap, pool uint32, now clock.Time) bool {
+	return slices.Contains(m.ReclaimPools, pool) && !now.Before(a.earliest)
+}
+
 func (p *pass) needsAudit() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,12 +60,19 @@ func (p *pass) needsAudit() {
 // auditIfDue returns the error of the latest audit, so that a lasting failure is reported.
 func (p *pass) auditIfDue() error {
 	a, clk := &p.state.audit, p.w.cfg.Clock
-	began := clk.Now()
-	if began.Before(a.earliest) || a.clean && a.revision == p.policy.Revision && began.Before(a.latest) {
+	began, stripesFound := clk.Now(), a.stripesFound
+	due := !p.degraded && !began.Before(a.earliest) && (!a.clean || a.revision != p.policy.Revision || !began.Before(a.latest))
+	if !due && !a.mustReclaim(p.w.cfg.Shards.Map(), p.policy.Pool, began) {
 		return a.err
 	}
-	a.clean, a.revision = true, p.policy.Revision
-	tasks, err := p.compareReplicas()
+	a.clean, a.revision = !p.degraded, p.policy.Revision
+	var (
+		tasks []task
+		err   error
+	)
+	if !p.degraded {
+		tasks, err = p.compareReplicas()
+	}
 	compared := clk.Now().Sub(began)
 	if p.work(tasks); len(tasks) > 0 {
 		a.clean = false
@@ -70,17 +82,20 @@ func (p *pass) auditIfDue() error {
 	if err == nil {
 		left, err = p.collect()
 	}
-	if err == nil && left.complete && len(left.broken) > 0 {
+	if err == nil && !p.degraded && left.complete && len(left.broken) > 0 {
 		err = p.replaceBroken(left.broken)
 	}
 	now := clk.Now()
 	took, pause := p.state.auditCost.add(compared+now.Sub(began)), p.w.cfg.AuditEvery
 	if left.retired {
-		pause = min(pause, max(retiredShare*took, retiredPause))
+		pause = min(pause, p.w.cfg.Retention/retentionAudits)
 	}
 	a.clean, a.empty = a.clean && err == nil && left.complete && !left.again, left.stripes == 0
 	a.err = err
 	a.earliest, a.latest = now.Add(min(auditShare*took*time.Duration(len(p.w.groups)), p.w.cfg.AuditEvery)), now.Add(pause)
+	if a.stripesFound && !stripesFound { // the removal was postponed only for that check
+		a.earliest = now
+	}
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardset"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -20,7 +21,10 @@ type collection struct {
 }
 
 // collect retires the group's unused stripes, and removes those that have been retired for long enough (I-18).
-// All replicas must be in sync. No encoding of this worker may be in progress.
+// No encoding of this worker may be in progress.
+//
+// A degraded group retires nothing, because an absent replica may reference any live stripe. That replica has already
+// confirmed that it does not reference the retired stripes, so a disk that needs their space does not wait for it.
 func (p *pass) collect() (left collection, err error) {
 	cfg := p.g.Config()
 	var batch []shardset.Listed
@@ -56,6 +60,7 @@ func (p *pass) collectBatch(batch []shardset.Listed, left *collection) error {
 			if (s.Partial || bits.OnesCount16(s.Live) < int(s.ID.Code.Data)) && len(left.broken) < tasksMax {
 				left.broken[s.ID] = true
 			}
+		case p.degraded && (s.Live != 0 || !s.ShortOfSpace):
 		case s.Live != 0:
 			retire, left.again = append(retire, s.ID), true
 		case recalling || s.ShortOfSpace || now.Sub(time.Unix(s.RetiredAt, 0)).Abs() >= p.w.cfg.Retention: // a clock may have been far ahead
@@ -81,7 +86,7 @@ func (p *pass) findStripes(left *collection) error {
 	return err
 }
 
-// findUnused returns the stripes that no replica references. In one epoch, only this worker gives a replica a reference
+// findUnused returns the stripes that no in-sync replica references. In one epoch, only this worker gives a replica a reference
 // that it does not have yet. So each answer stays true.
 func (p *pass) findUnused(batch []shardset.Listed) (map[wire.StripeID]bool, error) {
 	ids := make([]wire.StripeID, len(batch))
@@ -89,8 +94,8 @@ func (p *pass) findUnused(batch []shardset.Listed) (map[wire.StripeID]bool, erro
 		ids[i] = s.ID
 	}
 	for _, m := range p.g.Config().Members {
-		if len(ids) == 0 {
-			break
+		if len(ids) == 0 || m.State != ashlar.InSync {
+			continue
 		}
 		var reply wire.UnusedStripes
 		if err := p.g.Ask(p.g.Context(), m.Disk, &wire.FindUnusedStripes{Attempt: p.attempt(m.Disk), Stripes: ids}, &reply); err != nil {

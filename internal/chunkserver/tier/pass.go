@@ -31,6 +31,8 @@ type pass struct {
 	g      Group
 	state  *groupState
 	policy policy
+	// degraded says that some replica is not in sync.
+	degraded bool
 
 	listing time.Duration // how long the survey took
 
@@ -64,8 +66,10 @@ func (p *pass) run() (worked bool) {
 		return false
 	}
 	found.report.Done, found.report.Pause = s.report.Done, s.report.Pause
-	if s.report = found.report; cfg.Count(ashlar.InSync) < len(cfg.Members) {
+	s.report, p.degraded = found.report, cfg.Count(ashlar.InSync) < len(cfg.Members)
+	if p.degraded {
 		s.report.Pause = wire.TierGroupDegraded
+		p.noteFailure(p.auditIfDue())
 		return false
 	}
 	if len(found.tasks) > 0 {

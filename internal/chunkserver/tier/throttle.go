@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
@@ -30,10 +29,17 @@ const (
 // ErrBacklog makes a client repeat a write that has to wait for the encoding of other data.
 var ErrBacklog = ashlar.E("write", ashlar.Overloaded, "", errors.New("the replicas are nearly full, and new data waits for the encoding of older data"))
 
+// Space is a measurement of a disk, in bytes. It excludes the disk's reserve.
+type Space struct {
+	Total, Free uint64
+	// Retired is the size of the retired shards. They count as free, because they are removed when the disk needs their space.
+	Retired uint64
+}
+
 // Throttle limits the new data of a nearly full disk to the rate at which the disk's worker encodes.
 type Throttle struct {
 	clk   clock.Clock
-	usage func() chunkstore.Usage
+	space atomic.Pointer[Space]
 
 	backlog   atomic.Bool  // the worker has chunks to encode now
 	encodable atomic.Bool  // it will have, once they are idle
@@ -44,18 +50,32 @@ type Throttle struct {
 	changed chan struct{} // closed and replaced when a write may continue
 
 	fullSince, lastFull clock.Time // see FreesSpace
+	shortUntil          clock.Time // the disk counts as short of space until then, whatever its usage
 }
 
-func (t *Throttle) init(clk clock.Clock, usage func() chunkstore.Usage) {
-	t.clk, t.usage, t.changed = clk, usage, make(chan struct{})
+func (t *Throttle) init(clk clock.Clock) {
+	t.clk, t.changed = clk, make(chan struct{})
+	t.space.Store(new(Space))
+}
+
+// SetSpace replaces the measurement of the disk. Before the first call, the disk counts as empty.
+func (t *Throttle) SetSpace(s Space) {
+	if s.Retired < t.space.Swap(&s).Retired {
+		t.NoteRelease()
+	}
 }
 
 func (t *Throttle) exceeds(percent uint64) bool {
-	u := t.usage()
-	return u.Total > u.Reserve && u.Free < (u.Total-u.Reserve)/100*(100-percent)
+	s := t.space.Load()
+	return s.Free+s.Retired < s.Total/100*(100-percent)
 }
 
-func (t *Throttle) isShort() bool { return t.exceeds(shortPercent) }
+// isShort reports whether chunks are encoded regardless of their age.
+func (t *Throttle) isShort() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.exceeds(shortPercent) || t.shortUntil != 0 && t.clk.Now().Before(t.shortUntil)
+}
 
 // Active reports whether Wait may wait.
 func (t *Throttle) Active() bool { return t.backlog.Load() && t.exceeds(throttlePercent) }
@@ -84,9 +104,10 @@ func (t *Throttle) Wait(ctx context.Context, bytes uint32) error {
 	}
 }
 
-// FreesSpace is called for a write that does not fit. It reports whether encoding may free space on the replicas soon.
-// Other primaries may have to do that, so the first such writes always wait.
-func (t *Throttle) FreesSpace() bool {
+// FreesSpace is called for a write that does not fit. It reports whether encoding or the removal of retired shards may
+// free space on the replicas soon. Other primaries may have to do that, so the first such writes always wait.
+// hasTier says that the chunks of the write's pool are encoded.
+func (t *Throttle) FreesSpace(hasTier bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.clk.Now()
@@ -94,10 +115,18 @@ func (t *Throttle) FreesSpace() bool {
 		t.fullSince = now
 	}
 	t.lastFull = now
-	return t.encodable.Load() || now.Sub(max(t.fullSince, clock.Time(t.released.Load()))) < releaseWindow
+	if now.Sub(max(t.fullSince, clock.Time(t.released.Load()))) < releaseWindow {
+		return true
+	}
+	if !hasTier || !t.encodable.Load() {
+		return false
+	}
+	// The usage may not call for encoding: another replica's disk may be full, or retired shards may be stuck.
+	t.shortUntil = now.Add(fullMemory)
+	return true
 }
 
-// NoteRelease notes that the disk has freed the blocks of a chunk, for any primary.
+// NoteRelease notes that the disk has freed blocks or shards, for any primary.
 func (t *Throttle) NoteRelease() { t.released.Store(int64(t.clk.Now())) }
 
 func (t *Throttle) credit(bytes uint64) {

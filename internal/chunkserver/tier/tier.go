@@ -54,8 +54,6 @@ type Config struct {
 	Shards Shards
 	// Groups returns the groups that the disk serves as their primary, in order.
 	Groups func() []Group
-	// Usage returns a recent measurement. It does not wait for the disk.
-	Usage func() chunkstore.Usage
 	// Encoder is the same for all workers of a node.
 	Encoder *Encoder
 	// Retention is how long a retired stripe is kept, and AuditEvery how often a group is audited without a cause.

@@ -82,7 +82,7 @@ func (c *cost) add(took time.Duration) time.Duration {
 func NewWorker(c Config) *Worker {
 	c.Retention, c.AuditEvery = cmp.Or(c.Retention, 24*time.Hour), cmp.Or(c.AuditEvery, 24*time.Hour)
 	w := &Worker{cfg: c, groups: map[ashlar.PGID]*groupState{}, flushes: map[uint32]flush{}}
-	w.Throttle.init(c.Clock, c.Usage)
+	w.Throttle.init(c.Clock)
 	return w
 }
 
@@ -121,7 +121,9 @@ func (w *Worker) round(ctx context.Context) (worked bool) {
 		s := w.stateOf(g.Config())
 		s.hasTier = p.Mode != wire.TierRecall || p.Revision != 0
 		totals, _ := w.cfg.Store.Totals(g.Config().ID)
-		if s.revision == p.Revision && w.cfg.Clock.Now().Before(s.next) && (!w.Throttle.isShort() || !s.mayFreeSpace(totals.LocalBytes)) {
+		now := w.cfg.Clock.Now()
+		urgent := w.Throttle.isShort() && s.mayFreeSpace(totals.LocalBytes) || s.audit.mustReclaim(m, p.Pool, now)
+		if s.revision == p.Revision && now.Before(s.next) && !urgent {
 			continue
 		}
 		s.revision, s.localBytes = p.Revision, totals.LocalBytes

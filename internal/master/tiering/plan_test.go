@@ -392,3 +392,13 @@ func TestARestoredSetIsAvailableOnTheSuccessorsOfItsMembers(t *testing.T) {
 		t.Errorf("the status is %+v", w.health())
 	}
 }
+
+func TestTheMapNamesThePoolsWhoseRetiredShardsRunningNodesWantRemoved(t *testing.T) {
+	w := newTierWorld(t, code21, 3, 1, 10)
+	w.reclaim = map[ashlar.NodeID][]uint32{1: {7, testPool}, 2: {testPool}, 3: {9}}
+	w.step()
+	w.setUp(3, false)
+	if w.plan(); !slices.Equal(w.tierMap.ReclaimPools, []uint32{testPool, 7}) {
+		t.Errorf("the map names the pools %v", w.tierMap.ReclaimPools)
+	}
+}

@@ -27,6 +27,7 @@ type Report struct {
 	offering map[ashlar.DiskID]bool // disks with files that the records did not name
 
 	stripesEnabled bool
+	reclaimPools   []uint32
 }
 
 // NewReport returns the report of a node at an operation time. It ignores the holdings of other nodes' disks,
@@ -35,7 +36,7 @@ func NewReport(v *placement.View, node ashlar.NodeID, m *wire.ReportTier, seen *
 	r := &Report{
 		node: node, session: m.Session, at: now, seen: seen, disks: map[ashlar.DiskID]bool{},
 		holdings: make(map[slot]wire.Holding, len(m.Holdings)), groups: make(map[ashlar.PGID]wire.GroupTier, len(m.Groups)),
-		offering: map[ashlar.DiskID]bool{}, stripesEnabled: m.StripesEnabled,
+		offering: map[ashlar.DiskID]bool{}, stripesEnabled: m.StripesEnabled, reclaimPools: m.ReclaimPools,
 	}
 	for id, d := range v.Disks {
 		if d.Node == node && v.Serves(id) {

@@ -4,6 +4,7 @@ import (
 	"hash/fnv"
 	"math"
 	"math/bits"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -26,8 +27,13 @@ func (c *Cluster) Map(forgotten []ashlar.PGID, scrub placement.ScrubSettings) *w
 		m.ScrubEveryMs = uint64(scrub.Every.Milliseconds())
 	}
 	for id, r := range c.reports.nodes {
-		m.StripesEnabled = m.StripesEnabled || r.stripesEnabled && c.v.Nodes[id] != nil && c.v.Nodes[id].Up
+		if n := c.v.Nodes[id]; n != nil && n.Up {
+			m.StripesEnabled = m.StripesEnabled || r.stripesEnabled
+			m.ReclaimPools = append(m.ReclaimPools, r.reclaimPools...)
+		}
 	}
+	slices.Sort(m.ReclaimPools)
+	m.ReclaimPools = slices.Compact(m.ReclaimPools)
 	weights := map[wire.ShardSetID]uint16{}
 	for _, p := range c.sortedPools() {
 		m.Policies = append(m.Policies, p.policy())

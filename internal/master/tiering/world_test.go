@@ -54,6 +54,7 @@ type world struct {
 	stalled  bool // members copy nothing
 	retired  bool // all shards are retired
 	copied   int  // shards
+	reclaim  map[ashlar.NodeID][]uint32
 	// deleting, unless nil, is called before a released disk deletes its files.
 	deleting func(slot)
 	// edit, unless nil, changes each reported holding.
@@ -245,7 +246,7 @@ func (w *world) report(node ashlar.NodeID) {
 	w.eachDuty(node, func(_ *wire.ShardSet, _ wire.ShardHolder, s slot) { slots[s] = true })
 	group := w.group
 	group.Group = 1
-	q := &wire.ReportTier{Session: w.v.Nodes[node].Session, Groups: []wire.GroupTier{group}}
+	q := &wire.ReportTier{Session: w.v.Nodes[node].Session, Groups: []wire.GroupTier{group}, ReclaimPools: w.reclaim[node]}
 	for s := range slots {
 		n := uint64(len(w.files[s]))
 		q.Holdings = append(q.Holdings, wire.Holding{
