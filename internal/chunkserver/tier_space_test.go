@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
@@ -112,4 +113,32 @@ func TestAWriteWaitsForTheShardsOfAnotherPoolToBeRemoved(t *testing.T) {
 			c.t.Errorf("the write returns %v", err)
 		}
 	})
+}
+
+func TestACompressedStripeIsRewrittenAfterADiscard(t *testing.T) {
+	for name, failover := range map[string]bool{"by the same primary": false, "by another primary": true} {
+		t.Run(name, func(t *testing.T) {
+			runSpaceTest(t, func(c *tierBed) {
+				copy(c.want, bytes.Repeat([]byte{7}, testChunk/2))
+				c.mustWrite(1, tierLayer, 0, 0, c.want)
+				c.setMode(wire.TierEncode)
+				c.editTier(func(f *fakeTier) { f.policies[0].Compress = true })
+				first := c.awaitCold(0, 1)
+				if failover {
+					c.lead(1)
+				}
+				if <-time.After(10 * time.Second); c.stripeOn(0) != first {
+					c.t.Fatal("the unchanged chunk was encoded again")
+				}
+
+				c.zero(1, tierLayer, 0, testChunk/2, testChunk/2) // the incompressible half
+				clear(c.want[testChunk/2:])
+				c.awaitShards("the first stripe is retired", first, 0, 3)
+				if second := c.awaitCold(0, 1); second.StoredBytes() > first.StoredBytes()/10 {
+					c.t.Errorf("the stripes have %d and %d bytes", first.StoredBytes(), second.StoredBytes())
+				}
+				c.check()
+			})
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package shardset
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -54,6 +55,24 @@ func (c *Client) Read(ctx context.Context, ref wire.StripeRef, off uint32, dst [
 		}
 		v = next
 	}
+}
+
+// DataBytes returns the uncompressed size of a stripe's blocks, from the layout in any shard. It returns 0 if
+// no holder has an intact layout.
+func (c *Client) DataBytes(ctx context.Context, id wire.StripeID) (int, error) {
+	v, err := c.reporter.current(ctx)
+	if err != nil {
+		return 0, err
+	}
+	set := cmp.Or(v.set(id.Set), &wire.ShardSet{Unsettled: !v.Settled})
+	info, err := c.newSource(v, set, id).describe(ctx, readTimeout)
+	if err != nil {
+		return 0, notReady("describe", id, err)
+	}
+	if info == nil {
+		return 0, nil
+	}
+	return stripe.DataBytes(info.Layout), nil
 }
 
 // readWith is one attempt of Read. lost says that some of the missing blocks belong to the stripe.

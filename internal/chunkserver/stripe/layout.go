@@ -55,6 +55,14 @@ func HasBlock(layout []byte, block int) bool {
 	return frameAt(layout, block/regionBlocks).has(block % regionBlocks)
 }
 
+// DataBytes returns the uncompressed size of the blocks that a stripe contains.
+func DataBytes(layout []byte) (n int) {
+	for region := range len(layout) / entrySize {
+		n += frameAt(layout, region).plainSize()
+	}
+	return n
+}
+
 // Plan says which part of the stream contains a range of the chunk.
 type Plan struct {
 	// Off and Len are whole pages of the stream. Len is 0 if the stripe has none of the blocks.

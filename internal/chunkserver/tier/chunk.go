@@ -29,6 +29,8 @@ func (p *pass) perform(t *task) (err error) {
 		if err = p.checkReplicaSpace(t); err == nil {
 			err = p.recall(t.Chunk)
 		}
+	case measure:
+		err = p.measure(t.Stripe)
 	case keep:
 	}
 	if _, damaged := errors.AsType[*chunkstore.Damage](err); damaged {
@@ -112,6 +114,7 @@ func (p *pass) encode(t *task) error {
 	}
 	blocks.Ref, blocks.Verified = wire.StripeRef{ID: id, Layout: encoded.Layout}, true
 	if err = p.release(t.Chunk, source, blocks); err == nil {
+		p.noteSize(id, stripe.DataBytes(encoded.Layout))
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.state.audit.nonces += id.Nonce // a further reference is no cause for an audit

@@ -48,16 +48,33 @@ type task struct {
 	action action
 }
 
+// taskQueue has the first tasks from a cursor on, and then those before it.
+type taskQueue struct{ from, before []task }
+
+func (q *taskQueue) add(t task, cursor wire.ChunkKey) {
+	list := &q.from
+	if t.Chunk.Compare(cursor) < 0 {
+		list = &q.before
+	}
+	if len(*list) < tasksMax {
+		*list = append(*list, t)
+	}
+}
+
+func (q *taskQueue) list() []task { return append(q.from, q.before...) }
+
 // survey is the result of listing the primary's chunks.
 type survey struct {
-	report  wire.GroupTier
-	tasks   []task // from the cursor on
-	pending int    // all chunks that need work
+	report wire.GroupTier
+	// The measurements are apart from the other tasks, so that they delay no encoding.
+	tasks, measurements taskQueue
+	sizes               stripeSizes // the known ones that the policy needs
+	pending             int         // all chunks that need work
 	// nonces is the sum of the referenced stripes' nonces. It changes if a reference ends.
 	nonces uint64
 }
 
-// run reports whether any chunk has changed.
+// run reports whether any task has succeeded.
 func (p *pass) run() (worked bool) {
 	s, cfg := p.state, p.g.Config()
 	found, err := p.survey()
@@ -65,6 +82,7 @@ func (p *pass) run() (worked bool) {
 		p.noteFailure(err)
 		return false
 	}
+	s.sizes = found.sizes
 	found.report.Done, found.report.Pause = s.report.Done, s.report.Pause
 	s.report, p.degraded = found.report, cfg.Count(ashlar.InSync) < len(cfg.Members)
 	if p.degraded {
@@ -72,11 +90,14 @@ func (p *pass) run() (worked bool) {
 		p.noteFailure(p.auditIfDue())
 		return false
 	}
-	if len(found.tasks) > 0 {
+	tasks := found.tasks.list()
+	if len(tasks) > 0 {
 		p.w.publish()
+	} else if !p.w.Throttle.Active() {
+		tasks = found.measurements.list()
 	}
 	s.audit.noteChanges(found.nonces, setChanges(p.w.cfg.Shards.Map(), cfg.Pool))
-	p.work(found.tasks)
+	p.work(tasks)
 	p.fail(p.auditIfDue())
 	if found.pending == 0 && s.audit.isSettled(p.policy.Mode, p.policy.Revision) {
 		s.report.Done = p.policy.Revision
@@ -90,8 +111,7 @@ func (p *pass) run() (worked bool) {
 
 func (p *pass) survey() (found survey, err error) {
 	began, r := p.w.cfg.Clock.Now(), &found.report
-	r.Group = p.g.Config().ID
-	var before []task // they precede the cursor
+	r.Group, found.sizes = p.g.Config().ID, stripeSizes{}
 	for u, err := range p.ownChunks() {
 		if err != nil {
 			return found, err
@@ -103,21 +123,21 @@ func (p *pass) survey() (found survey, err error) {
 		if !u.Stripe.IsZero() {
 			r.Stripes, r.StoredBytes, found.nonces = r.Stripes+1, r.StoredBytes+u.Stripe.StoredBytes(), found.nonces+u.Stripe.Nonce
 		}
+		if size, known := p.policy.sizes[u.Stripe.Nonce]; known && p.policy.needsSize(u) {
+			found.sizes[u.Stripe.Nonce] = size
+		}
 		if a == keep {
 			continue
 		}
 		if found.pending++; a == encode {
 			r.BacklogBytes += hot
 		}
-		list := &found.tasks
-		if u.Chunk.Compare(p.state.cursor) < 0 {
-			list = &before
+		queue := &found.tasks
+		if a == measure {
+			queue = &found.measurements
 		}
-		if len(*list) < tasksMax {
-			*list = append(*list, task{*u, a})
-		}
+		queue.add(task{*u, a}, p.state.cursor)
 	}
-	found.tasks = append(found.tasks, before...)
 	p.listing = p.w.cfg.Clock.Now().Sub(began)
 	return found, nil
 }

@@ -15,14 +15,15 @@ import (
 type action uint8
 
 const (
-	keep   action = iota
-	encode        // write a new stripe
-	spread        // give all replicas the primary's reference
-	recall        // return the data to the replicas, and end the reference
+	keep    action = iota
+	encode         // write a new stripe
+	spread         // give all replicas the primary's reference
+	recall         // return the data to the replicas, and end the reference
+	measure        // read the uncompressed size of the stripe
 )
 
 const (
-	// A stripe is rewritten if that saves this share of its size. A flush accepts a smaller gain.
+	// A stripe is rewritten if that saves this share of its size without compression. A flush accepts a smaller gain.
 	rewriteShare      = 8
 	flushRewriteShare = 64
 	// minimumIdle is the age at which a chunk is encoded when space is short. A younger one is probably still being written.
@@ -34,6 +35,7 @@ type policy struct {
 	wire.TierPolicy
 	replicas int
 	minBytes uint64
+	sizes    stripeSizes
 	// A chunk is idle if it was not written after idleSince.
 	idleSince time.Time
 }
@@ -54,6 +56,9 @@ func (p *policy) decide(u *chunkstore.ChunkUsage) action {
 		return recall
 	case u.Unfinished, !hasStripe && u.ColdBlocks > 0:
 		return spread
+	}
+	if _, known := p.sizes[u.Stripe.Nonce]; idle && !known && p.needsSize(u) {
+		return measure
 	}
 	return keep
 }
@@ -82,11 +87,23 @@ func (p *policy) grows(u *chunkstore.ChunkUsage) bool {
 
 // wastes reports whether a chunk has outgrown its stripe: by data on the replicas, and by parts of the stripe that are no longer used.
 func (p *policy) wastes(u *chunkstore.ChunkUsage) bool {
+	return p.wastesWith(u, p.sizes.unused(u.Stripe, coldBytes(u)))
+}
+
+// needsSize reports whether the result of wastes can depend on the uncompressed size of a chunk's stripe.
+func (p *policy) needsSize(u *chunkstore.ChunkUsage) bool {
+	return p.Compress && p.Mode == wire.TierEncode && !u.Stripe.IsZero() && p.wastesWith(u, ashlar.ChunkSizeMax)
+}
+
+// wastesWith is wastes for a stripe of which some uncompressed bytes are unused.
+func (p *policy) wastesWith(u *chunkstore.ChunkUsage, unused uint64) bool {
 	code := u.Stripe.Code
 	coded := func(n uint64) uint64 { return n * uint64(code.Shards()) / uint64(max(1, code.Data)) }
 	hot, stored := u.Bytes-coldBytes(u), u.Stripe.StoredBytes()
 	needed := coded(coldBytes(u))
-	if p.Compress { // a shard is at least as long as one compressed region
+	if p.Compress {
+		// The unused blocks may be the incompressible ones. A shard is at least as long as one compressed region.
+		needed = min(needed, stored-min(stored, coded(unused)))
 		needed = max(needed, uint64(code.Shards())*ashlar.RegionSize)
 	}
 	waste := hot*uint64(p.replicas) + stored - min(stored, needed)

@@ -41,6 +41,7 @@ type Shards interface {
 	CheckSpare(ctx context.Context, set *wire.ShardSet, request wire.CheckSpare) error
 	Store(ctx context.Context, set *wire.ShardSet, id wire.StripeID, e *stripe.Encoded, chunk stripe.Chunk) error
 	Present(ctx context.Context, id wire.StripeID) (bool, error)
+	DataBytes(ctx context.Context, id wire.StripeID) (int, error)
 	List(ctx context.Context, pool uint32, group ashlar.PGID, visit func(shardset.Listed) error) (complete bool, err error)
 	Retire(ctx context.Context, ids []wire.StripeID) error
 	Reinstate(ctx context.Context, ids []wire.StripeID) error

@@ -56,6 +56,7 @@ type groupState struct {
 	// localBytes is the size of the group's data on the disk before the last pass.
 	localBytes uint64
 	audit      auditState
+	sizes      stripeSizes // each survey drops those that the policy does not need
 
 	failingSince clock.Time // 0 if the last pass has not failed
 	logged       bool       // that failure
@@ -127,7 +128,7 @@ func (w *Worker) round(ctx context.Context) (worked bool) {
 			continue
 		}
 		s.revision, s.localBytes = p.Revision, totals.LocalBytes
-		pass := &pass{w: w, g: g, state: s, policy: w.policyFor(p, g.Config())}
+		pass := &pass{w: w, g: g, state: s, policy: w.policyFor(p, g.Config(), s)}
 		passWorked := pass.run()
 		pause := min(idleShare*time.Duration(len(groups))*s.listingCost.add(pass.listing), idleMax, w.cfg.AuditEvery)
 		if passWorked {
@@ -156,13 +157,13 @@ func (w *Worker) stateOf(cfg *ashlar.Group) *groupState {
 	return s
 }
 
-func (w *Worker) policyFor(p wire.TierPolicy, cfg *ashlar.Group) policy {
+func (w *Worker) policyFor(p wire.TierPolicy, cfg *ashlar.Group, s *groupState) policy {
 	now := time.Unix(0, w.cfg.Clock.Wall())
 	after := time.Duration(p.AfterMs) * time.Millisecond
 	if w.Throttle.isShort() {
 		after = min(after, minimumIdle)
 	}
-	out := policy{TierPolicy: p, replicas: len(cfg.Members), idleSince: now.Add(-after - time.Second)} // the catalog rounds down to seconds
+	out := policy{TierPolicy: p, sizes: s.sizes, replicas: len(cfg.Members), idleSince: now.Add(-after - time.Second)} // the catalog rounds down to seconds
 	out.minBytes = cmp.Or(w.cfg.MinBytes, uint64(p.Code.Data)*ashlar.RegionSize)
 	if !p.Flush {
 		return out
