@@ -98,7 +98,7 @@ var fullStages = []stage{
 		packages: "./test/integration/trust", flags: integration, setup: systemPackages,
 	},
 	{
-		name: "released-all", subject: "all stored clusters, the upgrade, and the refusal of an unsupported client", budget: 12 * time.Minute,
+		name: "released-all", subject: "all stored clusters, also those that are not at rest, the upgrade and its check", budget: 15 * time.Minute,
 		packages: "./test/released ./internal/chunkserver/oldstore", flags: integration + " -parallel=4", setup: systemPackages,
 	},
 	{

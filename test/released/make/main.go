@@ -5,7 +5,12 @@
 // It builds the ashlar of that commit from history, fills a small cluster with it, kills
 // all of it while programs write, and packs the directories into
 // test/released/testdata/COMMIT. Then the same binary opens a copy and lists its contents.
-// For the commit [released.Latest], it also lists all commands in testdata/latest. It needs root.
+// For the commit [released.Latest], it also lists all commands in testdata/latest.
+//
+//	go run ./test/released/make SCENARIO
+//
+// stores a [released.Scenario] instead, and fails unless its disks are in the intended state.
+// Both forms need root.
 package main
 
 import (
@@ -25,18 +30,23 @@ import (
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: go run ./test/released/make COMMIT")
+		fmt.Fprintln(os.Stderr, "usage: go run ./test/released/make COMMIT|SCENARIO")
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := store(ctx, os.Args[1]); err != nil {
+	if err := run(ctx, os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, "make:", err)
 		os.Exit(1)
 	}
 }
 
-func store(ctx context.Context, commit string) error {
+func run(ctx context.Context, name string) error {
+	commit := name
+	plan, isScenario := plans[released.Scenario(name)]
+	if isScenario {
+		commit = scenarioCommit
+	}
 	binary, err := released.Binary(ctx, commit)
 	if err != nil {
 		return err
@@ -47,13 +57,20 @@ func store(ctx context.Context, commit string) error {
 		return err
 	}
 	if !inside {
-		return harness.Isolate(ctx, commit).Run()
+		return harness.Isolate(ctx, name).Run()
 	}
 	dir, err := os.MkdirTemp("", "ashlar-make-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	if isScenario {
+		return storeScenario(ctx, binary, dir, released.Scenario(name), plan)
+	}
+	return storeCommit(ctx, binary, dir, commit)
+}
+
+func storeCommit(ctx context.Context, binary, dir, commit string) error {
 	commands, err := released.Commands(ctx, binary)
 	if err != nil {
 		return err
@@ -96,19 +113,19 @@ func store(ctx context.Context, commit string) error {
 		os.WriteFile(filepath.Join(out, "features.txt"), []byte(features.String()), 0o644))
 }
 
-// pack stores a cluster's directories without what only its processes need. What is
-// preallocated is zeros, which become holes.
+// pack stores a cluster's directories without the files that only its processes need. Zeros in the
+// masters' files become holes. The files of disks keep their blocks, so that they take the same space.
 func pack(ctx context.Context, dir, archive string) error {
 	script := `set -euo pipefail
 cd "$1"
-find . -type f -size +64k -exec fallocate --dig-holes {} \;
+find n?/data -type f -size +64k -exec fallocate --dig-holes {} \;
 tar --create --sparse --numeric-owner --sort=name --format=pax --pax-option=delete=atime,delete=ctime \
-	--exclude='./n?/log' --exclude='./*.log' --exclude='*pid' --exclude='*.lock' . | xz -9e >"$2"`
+	--no-wildcards-match-slash --exclude='./n?/log' --exclude='./*.log' --exclude='*pid' --exclude='*.lock' --exclude="$3" . | xz -9e >"$2"`
 	abs, err := filepath.Abs(archive)
 	if err != nil {
 		return err
 	}
-	out, err := exec.CommandContext(ctx, "bash", "-c", script, "pack", dir, abs).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "bash", "-c", script, "pack", dir, abs, released.Ballast).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("packing: %w: %s", err, out)
 	}
