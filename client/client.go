@@ -131,7 +131,7 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	c.rpc = rpc.NewClient(rpc.Identity{
 		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, KeyRing: conf.internal.KeyRing, Incarnation: adminconn.NewIncarnation(),
 		Command: wire.Clip(conf.Command, wire.EventTextMax),
-	}, rpc.ClientOptions{Local: conf.internal.Local, Clock: conf.internal.Clock, Logger: conf.Logger, Dial: conf.Dial})
+	}, rpc.ClientOptions{Local: conf.internal.Local, Clock: conf.internal.Clock, Logger: conf.Logger, Dial: conf.Dial, AcceptOutdated: conf.internal.AcceptOutdated})
 	conn, err := masterconn.Dial(ctx, masterconn.Config{
 		RPC: c.rpc, Masters: conf.Masters, Name: conf.Name, Process: conf.Process, Clock: conf.internal.Clock, Logger: conf.Logger,
 		Opens: c.opens, OnExpired: c.sessionExpired, Leases: c.leases, OnRecall: c.recall, OnMoving: c.moving,

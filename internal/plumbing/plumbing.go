@@ -36,6 +36,12 @@ func WithClock(conf client.Config, clk clock.Clock) client.Config {
 	return conf
 }
 
+// AcceptOutdated returns conf for a client that may also read the metadata of the previous release.
+func AcceptOutdated(conf client.Config) client.Config {
+	clienthook.SettingsOf(&conf).AcceptOutdated = true
+	return conf
+}
+
 // OpenFS returns the inode-level view of a volume, for a front end such as a kernel mount.
 // The view calls drop, unless it is nil, to invalidate the front end's cache of a byte range.
 func OpenFS(ctx context.Context, c *client.Client, volume string, drop func(ino ashlar.Inode, off, n uint64)) (*file.FS, error) {

@@ -23,6 +23,8 @@ type ClientOptions struct {
 	Clock  clock.Clock
 	Logger *slog.Logger
 	Dial   func(ctx context.Context, addr string) (net.Conn, error) // nil for TCP
+	// AcceptOutdated permits control connections to nodes that lack wire.BaseCapability. Only the check before an upgrade sets it.
+	AcceptOutdated bool
 	// Mislay, if it is not nil, returns what is sent in place of a message of Send or TrySend.
 	// A simulation loses, repeats and reorders them by it, as its network can not within TLS.
 	Mislay func(addr string, msg wire.Message) []wire.Message

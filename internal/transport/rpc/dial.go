@@ -62,7 +62,7 @@ func (c *Client) dialAs(ctx context.Context, id Identity, addr string, k class) 
 		}
 		return nil, err
 	}
-	if id.Role == wire.RoleClient && peer.Build.Capability < wire.BaseCapability {
+	if id.Role == wire.RoleClient && peer.Build.Capability < wire.BaseCapability && (k != classControl || !c.o.AcceptOutdated) {
 		_ = l.conn.Close()
 		return nil, c.outdatedServer(peer, k)
 	}

@@ -84,7 +84,7 @@ func TestPeersOfThePreviousReleaseAreServed(t *testing.T) {
 	}
 }
 
-func TestOnlyNodesConnectToANodeOfThePreviousRelease(t *testing.T) {
+func TestOnlyNodesAndTheUpgradeCheckConnectToANodeOfThePreviousRelease(t *testing.T) {
 	id := testID
 	id.Build = &previousBuild
 	f := &fixture{srv: NewServer(id, ServerOptions{})}
@@ -92,18 +92,20 @@ func TestOnlyNodesConnectToANodeOfThePreviousRelease(t *testing.T) {
 	t.Cleanup(f.srv.Close)
 	for name, c := range map[string]struct {
 		role  wire.Role
-		local *Local
+		opts  ClientOptions
 		class class
 		want  error
 	}{
-		"a node":              {wire.RoleNode, nil, classRaft, nil},
-		"a command":           {wire.RoleClient, nil, classControl, ashlar.Version},
-		"I/O":                 {wire.RoleClient, nil, classData, ashlar.NotReady},
-		"a service of a node": {wire.RoleClient, NewLocal(), classControl, ashlar.NotReady},
+		"a node":              {wire.RoleNode, ClientOptions{}, classRaft, nil},
+		"a command":           {wire.RoleClient, ClientOptions{}, classControl, ashlar.Version},
+		"I/O":                 {wire.RoleClient, ClientOptions{}, classData, ashlar.NotReady},
+		"a service of a node": {wire.RoleClient, ClientOptions{Local: NewLocal()}, classControl, ashlar.NotReady},
+		"the upgrade check":   {wire.RoleClient, ClientOptions{AcceptOutdated: true}, classControl, nil},
+		"I/O of that check":   {wire.RoleClient, ClientOptions{AcceptOutdated: true}, classData, ashlar.NotReady},
 	} {
 		id := testID
 		id.Role = c.role
-		cli := NewClient(id, ClientOptions{Local: c.local})
+		cli := NewClient(id, c.opts)
 		conn, err := cli.dial(t.Context(), f.addr, c.class)
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)

@@ -19,6 +19,8 @@ type Settings struct {
 	Local   *rpc.Local     // the servers in this process, which the client calls without a socket
 	KeyRing *trust.KeyRing // replaces Key and NodeFile inside a node
 	Clock   clock.Clock    // replaces the system clock
+
+	AcceptOutdated bool // see rpc.ClientOptions
 }
 
 // The hooks. This package cannot name the types of package client, so conf is a *client.Config, and c is
