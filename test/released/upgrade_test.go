@@ -47,7 +47,8 @@ func TestRunningClientsSurviveTheUpgrade(t *testing.T) {
 }
 
 // TestUpgradeNodeByNodeLosesNothing ignores the manual. The cluster serves while an old master leads.
-// An upgraded leader pauses it until the last node is upgraded.
+// An upgraded leader pauses it until the last node is upgraded. If that node is restarting just then,
+// the leader continues without it, and refuses it.
 func TestUpgradeNodeByNodeLosesNothing(t *testing.T) {
 	t.Parallel()
 	old, present := startRelease(t, Latest)
@@ -62,12 +63,13 @@ func TestUpgradeNodeByNodeLosesNothing(t *testing.T) {
 	restart(present, first)
 	clients.awaitProgress()
 	restart(present, leader)
-	old.Eventually("an upgraded leader waits for "+last, func() bool {
+	old.Eventually("an upgraded leader waits for "+last+" or refuses it", func() bool {
 		if old.DevStatus().Leader == last {
 			restart(old, last)
 		}
 		logs := read(t, filepath.Join(old.Dir, first, "log")) + read(t, filepath.Join(old.Dir, leader, "log"))
-		return strings.Contains(logs, "paused until these nodes run "+release.Number()+": "+last)
+		return strings.Contains(logs, "paused until these nodes run "+release.Number()+": "+last) ||
+			strings.Contains(read(t, filepath.Join(old.Dir, last, "log")), "the cluster requires "+release.Number())
 	})
 	harness.Elapse(old.Ctx, longPause)
 	restart(present, last)
