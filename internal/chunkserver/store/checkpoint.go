@@ -129,6 +129,9 @@ func (c *checkpoint) run() {
 	for _, p := range m.deleted {
 		c.DeletePart(p)
 	}
+	for _, number := range slices.Sorted(maps.Keys(m.adopted)) {
+		c.AddChunkFile(number, m.adopted[number].Location, m.adopted[number].Extents)
+	}
 	for _, changes := range m.parts {
 		c.total += changes.extents.Len()
 	}
@@ -177,6 +180,7 @@ func (c *checkpoint) storePart(p index.Part, changes *partChanges) {
 	_, err := c.s.index.Overlaps(p, changes.overlapping(0, extent.Endless), index.NoLimit, func(run, old extent.List) {
 		for i := range run {
 			switch e := &run[i]; {
+			case e.Segment >= segment.FirstAdopted:
 			case e.InJournal():
 				c.place(e, old.Overlapping(e.Start, e.End))
 			case e.Kind == extent.Cold:

@@ -24,6 +24,9 @@ var recordBuffers = sync.Pool{New: func() any { return new([]byte) }}
 func (t *Txn) cost() (cost int) {
 	for i := range t.ops {
 		cost += 1 + int(min(t.ops[i].extent.Size(), extent.DataMax)/extent.BlockSize)/rowsPerLookup
+		if a := t.ops[i].adoption; a != nil {
+			cost += adoptionCost + len(a.Extents)/rowsPerLookup
+		}
 	}
 	return max(cost, 1)
 }
@@ -36,6 +39,9 @@ func (t *Txn) recordSize(inlineMax uint64) (size, inline uint64) {
 		o := &t.ops[i]
 		if size += uint64(fieldsMax + len(o.extent.Sums) + len(o.extent.Stripe) + len(o.record.Attributes) + len(o.name) + len(o.value)); uint64(len(o.blocks)) <= inlineMax {
 			inline += uint64(len(o.blocks))
+		}
+		if o.adoption != nil {
+			size += o.adoption.size()
 		}
 	}
 	return size + inline, inline

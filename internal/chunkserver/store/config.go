@@ -20,6 +20,9 @@ import (
 // MemorySize is the size of Config.Memory, in bytes.
 const MemorySize = 8
 
+// journalMin is the smallest default for Sizes.Journal. An eighth of it holds the largest record.
+const journalMin = 2 << 20
+
 // Config says where a store is, and how it works.
 type Config struct {
 	FS vfs.FS
@@ -41,7 +44,7 @@ type Config struct {
 	Random func() uint64 // nil for math/rand
 	Logger *slog.Logger  // nil for none
 
-	total uint64
+	usage vfs.Usage
 }
 
 // Sizes are the limits of a store, in bytes unless stated. A zero field gets a default that suits the disk.
@@ -73,7 +76,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, ashlar.E("configure", ashlar.Invalid, c.Dir, errors.New("FS or Engine is nil, Memory is too short, a size is negative, or Inline exceeds half of the largest record"))
 	}
 	u, err := c.FS.Usage(c.Dir)
-	c.total = u.Total
+	c.usage = u
 	share := func(divisor, least, most uint64) uint64 {
 		return extent.RoundDown(min(max(u.Total/divisor, least), most))
 	}
@@ -83,7 +86,7 @@ func (c Config) withDefaults() (Config, error) {
 		s.Cost, s.Unsynced, s.Pieces = cmp.Or(s.Cost, 2048), cmp.Or(s.Unsynced, 64<<20), cmp.Or(s.Pieces, 16)
 		s.Writeback = cmp.Or(s.Writeback, 8<<20)
 	}
-	s.Journal = cmp.Or(s.Journal, share(128, 2<<20, 160<<20))
+	s.Journal = cmp.Or(s.Journal, share(128, journalMin, 160<<20))
 	s.Inline = cmp.Or(s.Inline, 64<<10-extent.BlockSize)
 	s.Segment = cmp.Or(s.Segment, share(128, 4<<20, segment.SizeMax))
 	s.Unsynced, s.Writeback = cmp.Or(s.Unsynced, 128<<20), cmp.Or(s.Writeback, extent.DataMax)

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"strconv"
@@ -115,7 +116,7 @@ func (a audit) group(serial uint64, g index.Group) error {
 
 func (a audit) segments() error {
 	var errs []error
-	err := a.index.Segments(func(number uint64, s index.Segment) {
+	err := a.index.Segments(math.MaxUint64, func(number uint64, s index.Segment) {
 		if s.Live != a.live[number] {
 			errs = append(errs, fmt.Errorf("segment %x has %d live blocks, expected %d", number, s.Live, a.live[number]))
 		}

@@ -14,6 +14,7 @@ type memtable struct {
 	layers  map[index.LayerKey]*index.Layer // nil for a deleted layer
 	parts   map[index.Part]*partChanges
 	deleted []index.Part
+	adopted map[uint64]*adoption // by the number of its segment
 	// left has the families that layers have left, and that no earlier memtable names.
 	left []membership
 	// journalBytes is the size of the blocks that were written only to the journal.
@@ -38,7 +39,9 @@ type partChanges struct {
 }
 
 func newMemtable() *memtable {
-	return &memtable{groups: map[uint64]*groupChanges{}, layers: map[index.LayerKey]*index.Layer{}, parts: map[index.Part]*partChanges{}}
+	return &memtable{
+		groups: map[uint64]*groupChanges{}, layers: map[index.LayerKey]*index.Layer{}, parts: map[index.Part]*partChanges{}, adopted: map[uint64]*adoption{},
+	}
 }
 
 func (m *memtable) empty() bool { return len(m.groups) == 0 }

@@ -120,7 +120,7 @@ func TestAReadDuringTheRemovalOfASegmentLeavesItClosed(t *testing.T) {
 		}
 		return nil
 	})}
-	segments, _, err := segment.Open(fsys, dir, 0)
+	segments, _, err := segment.Open(fsys, dir, 0, nil)
 	must(t, err)
 	number, _, err := segments.NewWriter(mib, mib).Allocate(block)
 	must(t, err)

@@ -21,6 +21,7 @@ type plan struct {
 	puts    []put
 	deleted []index.Part
 	changed []index.Chunks
+	adopted []adoptedFile
 	// cost is the work of the checkpoint that Txn.cost has not counted.
 	cost int
 }
@@ -48,6 +49,8 @@ func (s *Store) plan(g *group, t *Txn) (*plan, error) {
 			err = p.deleteLayer(o.layer)
 		case opMerge:
 			err = p.merge(o.lower, o.layer, o.survivor, o.record.Version)
+		case opAdopt:
+			err = p.adopt(o.layer, o.adoption)
 		case opDeleteGroup:
 			if len(t.ops) > 1 {
 				err = invalid(errors.New("the deletion of a group must be alone in its transaction"))
@@ -262,8 +265,13 @@ func (p *plan) apply(g *group, payload uint64) {
 		delete(m.parts, part)
 	}
 	m.deleted = append(m.deleted, p.deleted...)
+	for _, file := range p.adopted {
+		m.adopted[file.number] = file.adoption
+	}
 	for _, chunks := range p.changed {
-		changes.changes[chunks] = later(changes.changes[chunks], t.Mark)
+		if t.Mark != (extent.Version{}) {
+			changes.changes[chunks] = later(changes.changes[chunks], t.Mark)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 )
 
 func FuzzDecodeRecord(f *testing.F) {
@@ -15,6 +16,7 @@ func FuzzDecodeRecord(f *testing.F) {
 	txn.Merge(1, 2, 2, v)
 	txn.SetValue("name", "value")
 	txn.ForgetChanges(v)
+	txn.Adopt(3, ChunkFile{Location: segment.Location{Name: "a"}, Extents: extent.List{{End: extent.BlockSize, Sums: extent.Sums(nil).AppendFingerprint(1, 2)}}})
 	for _, r := range []record{txn, synced{1, 2}, checkpointed{3}, started{4, []drop{{5, 6}}}} {
 		f.Add(r.append(nil))
 	}

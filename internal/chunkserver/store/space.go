@@ -38,6 +38,8 @@ const (
 	Repair
 	// Ordered is a write that other replicas may have applied already. It leaves a quarter of the reserve.
 	Ordered
+	// Imported is data that the disk has already. It cannot be read without the transaction, which may use the whole reserve.
+	Imported
 )
 
 // space estimates the free space of the file system.
@@ -57,7 +59,12 @@ type space struct {
 }
 
 // floor returns the free space that a claim must leave.
-func (p *space) floor(c Claim) uint64 { return p.reserve >> min(c, Ordered) }
+func (p *space) floor(c Claim) uint64 {
+	if c >= Imported {
+		return 0
+	}
+	return p.reserve >> c
+}
 
 // measure asks the file system. The estimate stays if that fails, because the next write reports the cause.
 func (p *space) measure() {
@@ -128,7 +135,7 @@ func (s *Store) reserveSpace(t *Txn) (bytes uint64, err error) {
 	if overwrites, err := s.onlyOverwrites(t, bytes > 0); err != nil {
 		return 0, err
 	} else if overwrites {
-		floor = s.space.floor(Ordered)
+		floor = min(floor, s.space.floor(Ordered))
 	}
 	return bytes, s.takeSpace(bytes, floor)
 }

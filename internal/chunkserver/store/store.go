@@ -48,6 +48,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/batch"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/cleaner"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/journal"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
@@ -121,9 +122,13 @@ type group struct {
 
 // Create makes an empty store in a directory that has none.
 func Create(c Config) error {
+	chosen := c.Sizes.Journal != 0
 	c, err := c.withDefaults()
 	if err != nil {
 		return err
+	}
+	if !chosen { // a full disk of an earlier release has only a part of its reserve left
+		c.Sizes.Journal = min(c.Sizes.Journal, max(journalMin, extent.RoundDown(c.usage.Free/16)))
 	}
 	// Before its first start a store has no data, so an interrupted Create can be repeated. An index on
 	// another disk could be another store's.
@@ -164,7 +169,7 @@ func open(c Config) (*Store, error) {
 	s := &Store{
 		fs: c.FS, dir: c.Dir, sizes: c.Sizes, rotational: c.Rotational, manual: c.Manual, stripes: c.Stripes, clock: c.Clock, random: c.Random, log: c.Logger,
 		groups: map[ashlar.PGID]*group{}, active: newMemtable(), frames: frames{segments: map[uint64]*frameFile{}},
-		space:   space{fs: c.FS, dir: c.Dir, clock: c.Clock, total: c.total, reserve: c.Sizes.Reserve},
+		space:   space{fs: c.FS, dir: c.Dir, clock: c.Clock, total: c.usage.Total, reserve: c.Sizes.Reserve},
 		wakeups: make(chan struct{}, 1), syncWakeups: make(chan struct{}, 1), stop: stop, stall: stall{started: make(chan struct{})},
 	}
 	if err := s.load(c); err != nil {
@@ -196,7 +201,7 @@ func (s *Store) load(c Config) (err error) {
 		return err
 	}
 	var existing []uint64
-	if s.segments, existing, err = segment.Open(s.fs, path.Join(s.dir, segmentsName), s.sizes.Cache/2); err != nil {
+	if s.segments, existing, err = segment.Open(s.fs, path.Join(s.dir, segmentsName), s.sizes.Cache/2, s.locate); err != nil {
 		return err
 	}
 	for range s.sizes.Writers {

@@ -18,7 +18,7 @@ import (
 // Changing the contents of a layer that does not exist creates it as a bottom layer.
 type Txn struct {
 	Group ashlar.PGID
-	// Mark is the group's version, for the change list.
+	// Mark is the group's version, for the change list. With the zero version, the list omits the transaction.
 	Mark extent.Version
 	// Claim says how much of the disk's reserve the transaction may use.
 	Claim Claim
@@ -40,6 +40,7 @@ const (
 	opSetValue
 	opForgetChanges
 	opDeleteGroup
+	opAdopt
 )
 
 // op is one change. Each kind uses some of the fields.
@@ -53,6 +54,7 @@ type op struct {
 	record          index.Record // for opMerge and opForgetChanges, only its Version
 	lower, survivor ashlar.LayerID
 	name, value     string
+	adoption        *adoption
 }
 
 // Write stores data at a block boundary, within one chunk. Zeros complete its last block. crcs has the
@@ -178,6 +180,8 @@ func (t *Txn) append(b []byte) []byte {
 			b = coding.AppendBytes(coding.AppendBytes(b, o.name), o.value)
 		case opForgetChanges:
 			b = o.record.Version.Append(b)
+		case opAdopt:
+			b = o.adoption.append(b)
 		}
 	}
 	return b
@@ -187,7 +191,7 @@ func (t *Txn) append(b []byte) []byte {
 func readTxn(r *coding.Reader, size int) *Txn {
 	t := &Txn{Group: ashlar.PGID(r.UintUpTo(math.MaxUint32)), Mark: extent.ReadVersion(r)}
 	for r.Len() > 0 {
-		o := op{kind: opKind(r.UintUpTo(uint64(opDeleteGroup))), layer: ashlar.LayerID(r.Uint())}
+		o := op{kind: opKind(r.UintUpTo(uint64(opAdopt))), layer: ashlar.LayerID(r.Uint())}
 		switch o.kind {
 		case opExtent:
 			o.extent = extent.Read(r, r.Uint())
@@ -203,6 +207,8 @@ func readTxn(r *coding.Reader, size int) *Txn {
 			o.name, o.value = string(r.Bytes()), string(r.Bytes())
 		case opForgetChanges:
 			o.record.Version = extent.ReadVersion(r)
+		case opAdopt:
+			o.adoption = readAdoption(r)
 		}
 		t.ops = append(t.ops, o)
 	}

@@ -82,7 +82,7 @@ func (s *Store) fetchAdjacent(g *group, layer ashlar.LayerID, blocks []extent.Bl
 				b.Hash = cmp.Or(b.Hash, sums.BlockHash(0))
 			}
 			read := sums != nil && s.readElsewhere(&e, data) == nil
-			if b.Unreachable = b.Unreachable || sums != nil && !read; read && sums.Matches(0, data) && b.Hash == sums.BlockHash(0) {
+			if b.Unreachable = b.Unreachable || sums != nil && !read; read && sums.Matches(0, data) && (b.Hash == sums.BlockHash(0) || extent.HasHash(data, b.Hash)) {
 				b.Data = data
 			} else {
 				failed = append(failed, e)

@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/batch"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 )
 
 const (
@@ -38,11 +39,18 @@ type Survey struct {
 	sparse map[uint64]bool
 }
 
-// Survey reads the rows of all segments.
+// Survey reads the rows of all groups and segments. It skips adopted files, of which there can be millions.
 func (c *Cleaner) Survey() (Survey, error) {
 	survey, open := Survey{sparse: map[uint64]bool{}}, c.disk.Index.Root().OpenSegments
-	err := c.disk.Index.Segments(func(number uint64, s index.Segment) {
-		if survey.LiveBlocks += s.Live; s.Live > 0 && s.Live*sparseRatio <= s.Total && !slices.Contains(open, number) {
+	groups, err := c.disk.Index.Groups()
+	if err != nil {
+		return survey, err
+	}
+	for _, g := range groups {
+		survey.LiveBlocks += g.Bytes / extent.BlockSize
+	}
+	err = c.disk.Index.Segments(segment.FirstAdopted, func(number uint64, s index.Segment) {
+		if s.Live > 0 && s.Live*sparseRatio <= s.Total && !slices.Contains(open, number) {
 			survey.sparse[number] = true
 			survey.WastedBytes += 2*s.SumsEnd + extent.BlockSize
 		}

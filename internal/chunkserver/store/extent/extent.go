@@ -42,6 +42,13 @@ func (v Version) Compare(w Version) int {
 	return cmp.Or(cmp.Compare(v.Epoch, w.Epoch), cmp.Compare(v.Nonce, w.Nonce), cmp.Compare(v.Op, w.Op))
 }
 
+// ImportedFrom returns the version of the extents that a layer had in a release up to 0.15.0.
+func ImportedFrom(layer ashlar.LayerID) Version { return Version{Op: uint64(layer)} }
+
+// Imported reports whether ImportedFrom has returned the version. It can have different bytes on two disks
+// until they have been compared.
+func (v Version) Imported() bool { return v.Epoch == 0 && v.Nonce == 0 && v.Op != 0 }
+
 // Kind says what an extent contains. The values are stored.
 type Kind uint8
 
@@ -86,7 +93,7 @@ type Extent struct {
 // Ref locates checksums in a segment. The zero value locates nothing.
 type Ref struct {
 	Hash   uint64 // of the whole list
-	Offset uint32 // of the whole list, in bytes
+	Offset uint32 // of the whole list, in bytes, or in an adopted file the number of its first block
 	Blocks uint16 // in the whole list
 	Skip   uint16 // the blocks before the extent's first
 }

@@ -21,10 +21,14 @@ type Block struct {
 	Layer, Family ashlar.LayerID
 	Position      uint64
 	Version       Version
-	// Hash is the XXH3-64 of the bytes, or 0 if it is not known.
+	// Since is an epoch of the old release after which an imported block has not changed, or 0.
+	Since ashlar.Epoch
+	// Hash is the XXH3-64 or the fingerprint of the bytes, or 0 if it is not known.
 	Hash uint64
 	// Data is the block as it was written, even if zeros have cut it since. It is nil until it has been found.
 	Data []byte
+	// Hole says that Data is zeros that no disk needs to store.
+	Hole bool
 	// Unreachable says that a disk has the block in a stripe, which it cannot read now.
 	Unreachable bool
 }

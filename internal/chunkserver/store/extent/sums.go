@@ -2,6 +2,7 @@ package extent
 
 import (
 	"encoding/binary"
+	"math"
 
 	"github.com/zeebo/xxh3"
 
@@ -34,6 +35,26 @@ func Sum(blocks []byte, crcs []uint32) Sums {
 // HashBlock returns the hash of a whole block.
 func HashBlock(block []byte) uint64 { return xxh3.Hash(block) }
 
+// fingerprintTag is the top of a hash that is a fingerprint. The bits below it are the 16-bit hash and the CRC-32C.
+const fingerprintTag = 1 << 48
+
+// AppendFingerprint appends the checksums that a release up to 0.15.0 has stored for a block. They take the
+// place of its hash. short is 0 if the block is older than 0.12.0.
+func (s Sums) AppendFingerprint(crc uint32, short uint16) Sums {
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(s, crc), fingerprintTag|uint64(short)<<32|uint64(crc))
+}
+
+// HasHash reports whether a whole block has a hash or fingerprint.
+func HasHash(block []byte, hash uint64) bool {
+	if short := uint16(hash >> 32); hash/fingerprintTag == 1 && checksum.Of(block) == uint32(hash) {
+		return short == 0 || short == uint16(checksum.IEEE(block)%math.MaxUint16)+1
+	}
+	return HashBlock(block) == hash
+}
+
+// Identifies reports whether a hash can tell a block from its other versions. A CRC alone cannot.
+func Identifies(hash uint64) bool { return hash != 0 && hash>>32 != fingerprintTag>>32 }
+
 // Digest returns the XXH3-128 of encoded extents, by which replicas compare them.
 func Digest(encoded []byte) [16]byte { return xxh3.Hash128(encoded).Bytes() }
 
@@ -46,12 +67,12 @@ func (s Sums) Slice(first, n int) Sums { return s[first*SumSize:][: n*SumSize : 
 // CRC returns the CRC-32C of a block.
 func (s Sums) CRC(i int) uint32 { return binary.LittleEndian.Uint32(s[i*SumSize:]) }
 
-// BlockHash returns the XXH3-64 of a block.
+// BlockHash returns the XXH3-64 of a block, or its fingerprint.
 func (s Sums) BlockHash(i int) uint64 { return binary.LittleEndian.Uint64(s[i*SumSize+4:]) }
 
 // Matches reports whether block i of blocks has the right hash.
 func (s Sums) Matches(i int, blocks []byte) bool {
-	return HashBlock(blocks[i*BlockSize:][:BlockSize]) == s.BlockHash(i)
+	return HasHash(blocks[i*BlockSize:][:BlockSize], s.BlockHash(i))
 }
 
 // MatchAll reports whether all blocks have the right hashes.

@@ -270,9 +270,9 @@ func (x *Index) Segment(number uint64) (s Segment, err error) {
 	return s, err
 }
 
-// Segments calls f for each segment. f must not use the index.
-func (x *Index) Segments(f func(number uint64, s Segment)) error {
-	return x.scan([]byte{tableSegments}, []byte{tableSegments + 1}, func(key, value []byte) error {
+// Segments calls f for each segment below a number. f must not use the index.
+func (x *Index) Segments(end uint64, f func(number uint64, s Segment)) error {
+	return x.scan([]byte{tableSegments}, numberKey(tableSegments, end), func(key, value []byte) error {
 		var s Segment
 		err := decode(key, value, &s)
 		f(be.Uint64(key[1:]), s)

@@ -171,7 +171,7 @@ func (r *recount) run() error {
 		r.groups[serial] = &g
 	}
 	r.check(err)
-	r.check(r.x.Segments(func(number uint64, s Segment) {
+	r.check(r.x.Segments(math.MaxUint64, func(number uint64, s Segment) {
 		s.Live = 0
 		r.segments[number] = &segmentChange{Segment: s}
 	}))

@@ -3,11 +3,13 @@ package index
 import (
 	"bytes"
 	"encoding/binary"
+	"io/fs"
 	"math"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/coding"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 )
 
 // The first byte of a key names its table.
@@ -233,13 +235,23 @@ type Segment struct {
 	End, SumsEnd uint64
 	// Total is the number of blocks that the segment has received, cold ones included. Extents still reference Live of them.
 	Total, Live uint64
+	// Adopted is set from segment.FirstAdopted on.
+	Adopted segment.Location
 }
 
 func (s *Segment) append(b []byte) []byte {
-	return coding.AppendUints(b, s.End, s.SumsEnd, s.Total, s.Live)
+	if b = coding.AppendUints(b, s.End, s.SumsEnd, s.Total, s.Live); s.Adopted.Name == "" {
+		return b
+	}
+	return coding.AppendUints(coding.AppendBytes(b, s.Adopted.Name), s.Adopted.DataStart)
 }
 
-func (s *Segment) read(r *coding.Reader) { *s = Segment{r.Uint(), r.Uint(), r.Uint(), r.Uint()} }
+func (s *Segment) read(r *coding.Reader) {
+	if *s = (Segment{End: r.Uint(), SumsEnd: r.Uint(), Total: r.Uint(), Live: r.Uint()}); r.Len() > 0 {
+		s.Adopted = segment.Location{Name: string(r.Bytes()), DataStart: r.Uint()}
+		r.Require(fs.ValidPath(s.Adopted.Name))
+	}
+}
 
 // counter is a row with one number.
 type counter uint64

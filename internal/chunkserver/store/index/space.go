@@ -44,6 +44,17 @@ func (e *Edit) Grow(span segment.Span) {
 	}
 }
 
+// AddChunkFile records an adopted file with the extents that it had then. The edit must add those that remain.
+func (e *Edit) AddChunkFile(number uint64, l segment.Location, extents extent.List) {
+	s := e.segment(number)
+	s.Adopted = l
+	for i := range extents {
+		if x := &extents[i]; x.Local() {
+			s.End, s.unreferenced = x.Offset+x.Size(), append(s.unreferenced, segment.Range{Start: x.Offset, End: x.Offset + x.Size()})
+		}
+	}
+}
+
 func (e *Edit) sealSegment(number uint64) {
 	s := e.segments[number]
 	if e.setOrDelete(numberKey(tableSegments, number), &s.Segment, !s.removed); s.removed {

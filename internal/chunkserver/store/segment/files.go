@@ -41,6 +41,8 @@ type Files struct {
 	fs   vfs.FS
 	dir  string
 	sums *lru.Cache[sumsKey, extent.Sums]
+	// adopted returns the location of an adopted file.
+	adopted func(number uint64) (Location, error)
 
 	last       atomic.Uint64 // the highest number in use
 	namesMu    sync.Mutex    // held during a sync of the directory
@@ -59,8 +61,8 @@ type Files struct {
 // file is an open segment.
 type file struct {
 	vfs.File
-	number uint64
-	users  int
+	number, dataStart uint64
+	users             int
 	// written counts the writes, and synced those that a sync has covered. A file stays open while
 	// they differ, because Linux can forget the write-back errors of a closed file.
 	written, synced uint64
@@ -72,7 +74,8 @@ type file struct {
 }
 
 // Open returns the segments in a directory, and their numbers. cacheBytes bounds the checksums in memory.
-func Open(fsys vfs.FS, dir string, cacheBytes int) (*Files, []uint64, error) {
+// adopted locates the segments from FirstAdopted on, or fails with fs.ErrNotExist.
+func Open(fsys vfs.FS, dir string, cacheBytes int, adopted func(number uint64) (Location, error)) (*Files, []uint64, error) {
 	if err := vfs.MakeDir(fsys, dir); err != nil {
 		return nil, nil, err
 	}
@@ -80,10 +83,10 @@ func Open(fsys vfs.FS, dir string, cacheBytes int) (*Files, []uint64, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	s := &Files{fs: fsys, dir: dir, sums: lru.New[sumsKey, extent.Sums](cacheBytes), open: map[uint64]*file{}}
+	s := &Files{fs: fsys, dir: dir, sums: lru.New[sumsKey, extent.Sums](cacheBytes), adopted: adopted, open: map[uint64]*file{}}
 	var numbers []uint64
 	for _, name := range names {
-		if n, err := strconv.ParseUint(name, 16, 64); err == nil && path.Base(s.name(n)) == name {
+		if n, err := strconv.ParseUint(name, 16, 64); err == nil && n < FirstAdopted && path.Base(s.name(n)) == name {
 			numbers = append(numbers, n)
 			s.Reserve(n)
 		}
@@ -92,6 +95,13 @@ func Open(fsys vfs.FS, dir string, cacheBytes int) (*Files, []uint64, error) {
 }
 
 func (s *Files) name(number uint64) string { return path.Join(s.dir, fmt.Sprintf("%012x", number)) }
+
+func (s *Files) locate(number uint64) (Location, error) {
+	if number >= FirstAdopted {
+		return s.adopted(number)
+	}
+	return Location{s.name(number), DataStart}, nil
+}
 
 // Reserve keeps new segments from using a number or a lower one. It must be called before any write.
 func (s *Files) Reserve(number uint64) { s.last.Store(max(s.last.Load(), number)) }
@@ -118,7 +128,11 @@ func (s *Files) acquire(number uint64) (*file, error) {
 	for s.open[number] == nil {
 		removals := s.removals
 		s.mu.Unlock()
-		opened, err := s.fs.Open(s.name(number))
+		var opened vfs.File
+		l, err := s.locate(number)
+		if err == nil {
+			opened, err = s.fs.Open(l.Name)
+		}
 		s.mu.Lock()
 		switch {
 		case err != nil:
@@ -129,7 +143,7 @@ func (s *Files) acquire(number uint64) (*file, error) {
 		case s.open[number] != nil || s.removals != removals:
 			opened.Close()
 		default:
-			s.open[number] = &file{File: opened, number: number}
+			s.open[number] = &file{File: opened, number: number, dataStart: l.DataStart}
 		}
 	}
 	return s.hold(s.open[number]), nil
@@ -181,10 +195,8 @@ func (s *Files) use(number uint64, writes bool, do func(*file) error) error {
 // Read reads whole blocks. Unreadable blocks become zeros, and it returns false if there are any.
 func (s *Files) Read(number uint64, p []byte, offset uint64) bool {
 	last := &s.lastRead[number%idleFilesMax]
-	if f := last.Load(); f != nil && f.number == number {
-		if _, err := f.ReadAt(p, int64(DataStart+offset)); err == nil {
-			return true
-		}
+	if f := last.Load(); f != nil && f.number == number && f.readBlocks(p, offset) == nil {
+		return true
 	}
 	f, err := s.acquire(number)
 	if err != nil {
@@ -193,10 +205,7 @@ func (s *Files) Read(number uint64, p []byte, offset uint64) bool {
 	}
 	defer s.release(f, false)
 	last.Store(f)
-	return vfs.ReadPages(p, func(p []byte, skip int) error {
-		_, err := f.ReadAt(p, int64(DataStart+offset)+int64(skip))
-		return err
-	})
+	return vfs.ReadPages(p, func(p []byte, skip int) error { return f.readBlocks(p, offset+uint64(skip)) })
 }
 
 // ReadExtents reads the blocks of extents into p, which starts at a position of their layer. It skips
@@ -217,7 +226,7 @@ func (s *Files) ReadExtents(list extent.List, p []byte, position uint64) {
 // Overwrite writes blocks that are already allocated.
 func (s *Files) Overwrite(number uint64, p []byte, offset uint64) error {
 	return s.use(number, true, func(f *file) error {
-		_, err := f.WriteAt(p, int64(DataStart+offset))
+		_, err := f.WriteAt(p, int64(f.dataStart+offset))
 		return err
 	})
 }
@@ -268,7 +277,7 @@ func (s *Files) Sync(number uint64) error {
 	}
 	s.namesMu.Lock()
 	defer s.namesMu.Unlock()
-	if number > s.syncedName {
+	if number > s.syncedName && number < FirstAdopted {
 		if err := s.fs.SyncDir(s.dir); err != nil {
 			return fmt.Errorf("%w: %s", ErrSync, err.Error())
 		}
@@ -281,7 +290,7 @@ func (s *Files) Sync(number uint64) error {
 func (s *Files) Punch(number uint64, ranges []Range) error {
 	err := s.use(number, true, func(f *file) error {
 		for _, r := range ranges {
-			if err := f.PunchHole(int64(DataStart+r.Start), int64(r.End-r.Start)); err != nil {
+			if err := f.PunchHole(int64(f.dataStart+r.Start), int64(r.End-r.Start)); err != nil {
 				return err
 			}
 		}
@@ -298,7 +307,11 @@ func (s *Files) Punch(number uint64, ranges []Range) error {
 
 // Remove durably removes a segment.
 func (s *Files) Remove(number uint64) error {
-	if err := s.fs.Remove(s.name(number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	l, err := s.locate(number)
+	if err == nil {
+		err = s.fs.Remove(l.Name)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	// An open file would keep its space.
@@ -312,7 +325,13 @@ func (s *Files) Remove(number uint64) error {
 	if f != nil {
 		s.release(f, false)
 	}
-	return s.fs.SyncDir(s.dir)
+	if l.Name == "" {
+		return nil
+	}
+	if err := s.fs.SyncDir(path.Dir(l.Name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // Close closes all files without a sync.

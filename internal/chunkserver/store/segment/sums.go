@@ -33,7 +33,7 @@ func (s *Files) AppendSums(number, offset uint64, sums []byte) (end uint64, err 
 // sumsKey names a cached list of checksums.
 type sumsKey struct{ segment, hash uint64 }
 
-// Sums returns the checksums of an extent, or nil if both copies are damaged.
+// Sums returns the checksums of an extent, or nil if all copies are damaged.
 func (s *Files) Sums(e *extent.Extent) extent.Sums {
 	if e.Ref.Blocks == 0 {
 		return e.Sums
@@ -55,6 +55,9 @@ func (s *Files) readSums(number uint64, ref extent.Ref) extent.Sums {
 		return nil
 	}
 	defer s.release(f, false)
+	if number >= FirstAdopted {
+		return f.readRecords(ref)
+	}
 	sums := make(extent.Sums, int(ref.Blocks)*extent.SumSize)
 	for i := range int64(sumsCopies) {
 		if _, err := f.ReadAt(sums, i*sumsRoom+int64(ref.Offset)); err == nil && sums.Hash() == ref.Hash {
