@@ -158,11 +158,34 @@ func (d *Disk) row(k Key) (*row, error) {
 		return r, err
 	}
 	for _, suffix := range []string{"", goneSuffix} {
-		if exists, err := d.config.exists(k.path() + suffix); exists || err != nil {
+		if exists, err := d.config.exists(k.Name() + suffix); exists || err != nil {
 			return unreadRow(), err
 		}
 	}
 	return nil, nil
+}
+
+// Summary is what the catalog says about a chunk.
+type Summary struct {
+	// Changed is at least the epoch of the last change, or 0 if that is unknown.
+	Changed ashlar.Epoch
+	// Blocks is the number of blocks with data, as far as the catalog knows them.
+	Blocks uint32
+}
+
+// Summary describes a chunk without reading its file. It returns false if the chunk does not exist.
+func (d *Disk) Summary(k Key) (s Summary, exists bool, err error) {
+	r, err := d.row(k)
+	if err = d.fs.check(err); r == nil || err != nil {
+		return s, false, err
+	}
+	v := &d.catalog
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if s.Blocks = r.blocks; v.complete && !v.isInventory && r.changed != 0 && !d.doubts[k].dirty && !d.doubts[k].suspect {
+		s.Changed = max(r.changed, v.groups[k.Group].horizon)
+	}
+	return s, true, nil
 }
 
 // Chunks returns up to limit chunks of a key's group, in ascending order from that key on. They include those

@@ -38,7 +38,9 @@ type row struct {
 	// modified is the time of the last write in seconds since 1970, or 0.
 	modified uint64
 	bounds   []bound
-	stripe   wire.StripeID
+	// blocks is the number of blocks with data.
+	blocks uint32
+	stripe wire.StripeID
 	// durable says that the file's name was synced, partial that the file may be ahead of the bounds, and unread
 	// that they may even lack synced records.
 	durable, partial, unread bool
@@ -55,7 +57,9 @@ func (r *row) decode(c *wire.Codec) {
 	}
 	wire.List(c, &r.bounds, pagesMax, func(c *wire.Codec, b *bound) {
 		b.decode(c)
-		wire.U16(c, new(uint16)) // the number of blocks
+		var blocks uint16
+		wire.U16(c, &blocks)
+		r.blocks += uint32(blocks)
 	})
 	r.changed = max(r.changed, content)
 	// Each later release has added a field.

@@ -67,7 +67,7 @@ type chunkReader struct {
 }
 
 func (r *chunkReader) read() (*Chunk, error) {
-	c := &Chunk{Path: path.Join(r.config.Dir, r.key.path()), Changed: r.row.changed}
+	c := &Chunk{Path: path.Join(r.config.Dir, r.key.Name()), Changed: r.row.changed}
 	if r.row.modified != 0 {
 		c.Modified = time.Unix(int64(r.row.modified), 0)
 	}

@@ -25,8 +25,11 @@ func directoryOf(l ashlar.LayerID) uint8 { return uint8(l / directories) }
 
 func groupPath(group ashlar.PGID) string { return fmt.Sprintf("%s/%08x", chunksName, uint32(group)) }
 
-// path returns the name of a chunk's file in the disk's directory.
-func (k Key) path() string {
+// GroupDir returns the directory with the chunk files of a group.
+func (d *Disk) GroupDir(group ashlar.PGID) string { return path.Join(d.config.Dir, groupPath(group)) }
+
+// Name returns the name of a chunk's file in the disk's directory.
+func (k Key) Name() string {
 	return fmt.Sprintf("%s/%02X/%016x.%08x", groupPath(k.Group), directoryOf(k.Layer), uint64(k.Layer), k.Index)
 }
 
@@ -47,7 +50,7 @@ func (d *Disk) files(group ashlar.PGID, wanted func(directory uint8) bool) (keys
 			first, second, _ := strings.Cut(name, ".")
 			layer, _ := strconv.ParseUint(first, 16, 64)
 			index, _ := strconv.ParseUint(second, 16, 32)
-			if k := (Key{group, ashlar.LayerID(layer), uint32(index)}); k.path() == path.Join(dir, name) {
+			if k := (Key{group, ashlar.LayerID(layer), uint32(index)}); k.Name() == path.Join(dir, name) {
 				keys = append(keys, k)
 			}
 		}

@@ -115,7 +115,7 @@ func (d *Disk) examine(s *stop) error {
 
 func (d *Disk) examineChunk(s *stop, k Key) error {
 	r, err := d.row(k)
-	exists, statErr := d.config.exists(k.path())
+	exists, statErr := d.config.exists(k.Name())
 	if err = cmp.Or(err, statErr); err != nil {
 		return err
 	}

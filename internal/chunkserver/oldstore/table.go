@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/hex"
-	"errors"
-	"io/fs"
 	"math"
 	"path"
 	"slices"
@@ -72,8 +70,8 @@ type cell struct {
 // readTable reads the table from its file or from shared memory.
 func (d *Disk) readTable() (table, error) {
 	b, err := d.config.read(tableName)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return table{}, err
+	if err != nil { // an unreadable table is as good as none, and Open notices a failure of the whole disk
+		b = nil
 	}
 	// Releases before 0.6.0 save no checksum.
 	unchecked := len(b) == tableSize && isZero(b[128:140])
