@@ -42,6 +42,9 @@ func (l *link) begin(m *protocol.Copy) (*transfer, error) {
 		}
 		changes = append(changes, protocol.RecordChanges(p.Layer, own, p.Record, t.mark)...)
 	}
+	if err := l.beforeRecords(changes); err != nil {
+		return nil, err
+	}
 	return t, t.commit(changes)
 }
 

@@ -32,6 +32,7 @@ type Disk interface {
 	Sync() error
 	Move(mark extent.Version, moves []extent.Move) error
 	Release(mark extent.Version, releases []extent.Release) error
+	Relabel(mark extent.Version, spans []extent.Span, nonce uint64) error
 	Stripes() (map[string]uint64, error)
 	Life() uint64
 	Incomplete() string
@@ -63,8 +64,11 @@ type storeDisk struct {
 	group ashlar.PGID
 }
 
-func (d storeDisk) Commit(e Edit) error {
-	t := &store.Txn{Group: d.group, Mark: e.Mark, Claim: e.Claim}
+func (d storeDisk) Commit(e Edit) error { return d.Store.Commit(e.Txn(d.group)) }
+
+// Txn returns the edit as a transaction of a store.
+func (e Edit) Txn(group ashlar.PGID) *store.Txn {
+	t := &store.Txn{Group: group, Mark: e.Mark, Claim: e.Claim}
 	for _, c := range e.Changes {
 		switch t.Time = c.Time; c.Kind {
 		case protocol.SetLayer:
@@ -72,7 +76,7 @@ func (d storeDisk) Commit(e Edit) error {
 		case protocol.DeleteLayer:
 			t.DeleteLayer(c.Layer)
 		case protocol.MergeLayer:
-			t.Merge(c.Lower, c.Layer, c.Layer, c.Version)
+			t.Merge(min(c.Layer, c.Merged), max(c.Layer, c.Merged), c.Layer, c.Version) // a parent has the lower number
 		case protocol.PutZeros:
 			t.Zero(c.Layer, c.Start, c.End, c.Version)
 		case protocol.PutData:
@@ -95,7 +99,7 @@ func (d storeDisk) Commit(e Edit) error {
 	if e.Forget != (extent.Version{}) {
 		t.ForgetChanges(e.Forget)
 	}
-	return d.Store.Commit(t)
+	return t
 }
 
 // attributes encodes the fields of a layer's record that the store does not know.
@@ -124,6 +128,10 @@ func (d storeDisk) Changes(after extent.Version) (spans []extent.Span, complete 
 
 func (d storeDisk) Release(mark extent.Version, releases []extent.Release) error {
 	return d.Store.Release(d.group, mark, releases)
+}
+
+func (d storeDisk) Relabel(mark extent.Version, spans []extent.Span, nonce uint64) error {
+	return d.Store.Relabel(d.group, mark, spans, nonce)
 }
 
 func (d storeDisk) Stripes() (map[string]uint64, error) { return d.Store.Stripes(d.group) }

@@ -28,6 +28,9 @@ type link struct {
 	// obsolete has the layers that the primary lacks, by family. A missed merge has left its blocks there.
 	// The primary sends one request at a time that uses it.
 	obsolete map[ashlar.LayerID][]ashlar.LayerID
+	// These belong to the first comparison after an import, whose requests come one at a time too.
+	inventory   []protocol.Entry
+	unconfirmed []extent.Span
 }
 
 // Handle executes a request of another replica.
@@ -38,8 +41,7 @@ func (r *Replica) Handle(request protocol.Request) (*protocol.Reply, error) {
 	case *protocol.Open:
 		err = r.open(m, &reply)
 	case *protocol.Fetch:
-		reply.Blocks = slices.Clone(m.Blocks)
-		err = r.findHere(reply.Blocks, true)
+		reply.Blocks, err = r.answer(m)
 	case protocol.Linked:
 		var l *link
 		if l, err = r.currentLink(m.LinkID()); err == nil {
@@ -125,6 +127,16 @@ func (l *link) handle(request protocol.Linked, reply *protocol.Reply) (err error
 		reply.Stripes = slices.Sorted(maps.Keys(stripes))
 	case *protocol.Join:
 		err = l.join(m)
+	case *protocol.Inventory:
+		err = l.listInventory(m, reply)
+	case *protocol.Import:
+		for i := 0; i < len(m.Layers) && l.Old != nil && !reply.More && err == nil; i++ {
+			reply.More, err = l.Old.Import(m.Layers[i])
+		}
+	case *protocol.Check:
+		err = l.check(m, reply)
+	case *protocol.Rebase:
+		err = l.rebase(m)
 	default:
 		err = fmt.Errorf("%w: the request %T", ashlar.Unsupported, m)
 	}
@@ -153,9 +165,14 @@ func (l *link) mark(m protocol.Marks) error {
 
 // apply applies an operation of the link's term once.
 func (l *link) apply(op *protocol.Op) error {
-	spans := op.Spans()
+	spans, records := op.Spans(), op.Changes
 	if op.ChangesLayers() {
 		spans = append(spans, protocol.StateSpan)
+	} else if op.Releases == nil {
+		records = []protocol.Change{{Kind: protocol.SetLayer, Span: op.Changes[0].Span, Record: op.Layer}}
+	}
+	if err := l.beforeRecords(records); err != nil {
+		return err
 	}
 	return l.exclusive(l.ctx, spans, func() (err error) {
 		l.mu.Lock()

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -33,8 +34,11 @@ func (r *Replica) changeLayers(epoch ashlar.Epoch, layers []ashlar.LayerID, plan
 			return err
 		}
 		changes, err := plan(t)
-		if err != nil || len(changes) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(changes) == 0 {
+			return t.announceRepetition()
 		}
 		defer t.admit(-len(changes))
 		if t.admit(len(changes)) > unfinishedMax {
@@ -58,11 +62,22 @@ func (t *term) admit(changes int) (total int) {
 	return total + t.admitted
 }
 
+// delayMerges makes blocksMayMove fail until the result is called.
+func (t *term) delayMerges() (resume func()) {
+	add := func(n int) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.mergeDelays += n
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
 // blocksMayMove fails while a resynchronization or a search relies on the layers in which the blocks are (I-16).
 func (t *term) blocksMayMove() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.searches > 0 || len(t.inSync()) < len(t.peers) {
+	if t.mergeDelays > 0 {
 		return fmt.Errorf("%w: a replica is being resynchronized or searched", ashlar.Busy)
 	}
 	return nil
@@ -131,20 +146,82 @@ func (r *Replica) Delete(epoch ashlar.Epoch, layers []ashlar.LayerID) error {
 // Merge moves what shows of a frozen layer into its only child, and leaves a tombstone. It is safe to repeat.
 // It fails with Busy during a resynchronization or a Search.
 func (r *Replica) Merge(epoch ashlar.Epoch, lower, upper ashlar.LayerID) error {
+	if err := r.importLayers(epoch, lower, upper); err != nil {
+		return err
+	}
 	return r.changeLayers(epoch, []ashlar.LayerID{lower, upper}, func(t *term) ([]protocol.Change, error) {
 		record, err := t.Disk.Layer(lower)
 		if err != nil || !record.Live() {
 			return nil, err
 		}
 		children, err := t.children(lower, record.Family)
-		if err != nil {
+		switch {
+		case err != nil:
 			return nil, err
-		}
-		if !slices.Equal(children, []ashlar.LayerID{upper}) {
+		case len(children) == 0 && record.Generation == protocol.Merging: // the old release has left only hidden blocks
+			return tombstoneChanges(lower, record), t.blocksMayMove()
+		case !slices.Equal(children, []ashlar.LayerID{upper}):
 			return nil, fmt.Errorf("%w: cannot merge layer %d into layer %d, because its children are %v", ashlar.Invalid, lower, upper, children)
 		}
 		return protocol.MergeChanges(lower, upper, record.Family), t.blocksMayMove()
 	})
+}
+
+func tombstoneChanges(id ashlar.LayerID, record protocol.Layer) []protocol.Change {
+	return protocol.RecordChanges(id, record, protocol.Layer{Family: record.Family, Tombstone: true}, extent.Version{})
+}
+
+// MergeDown is like Merge, but the lower layer stays, and gets the children of the upper one, which must be frozen.
+// It finishes the downward merges of a release up to 0.15.0, because other groups may have finished them already.
+func (r *Replica) MergeDown(epoch ashlar.Epoch, lower, upper ashlar.LayerID) error {
+	if err := r.importLayers(epoch, lower, upper); err != nil {
+		return err
+	}
+	// step runs a layer operation unless the merge is complete.
+	var children []ashlar.LayerID
+	step := func(locked []ashlar.LayerID, plan func(protocol.Layer) ([]protocol.Change, error)) error {
+		return r.changeLayers(epoch, append([]ashlar.LayerID{lower, upper}, locked...), func(t *term) ([]protocol.Change, error) {
+			record, err := t.Disk.Layer(upper)
+			if children = nil; err != nil || !record.Live() {
+				return nil, err
+			}
+			if record.Parent != lower {
+				return nil, fmt.Errorf("%w: cannot merge layer %d into layer %d, because it lies on layer %d", ashlar.Invalid, upper, lower, record.Parent)
+			}
+			if children, err = t.children(upper, record.Family); err != nil {
+				return nil, err
+			}
+			changes, err := plan(record)
+			return changes, cmp.Or(err, t.blocksMayMove())
+		})
+	}
+	err := step(nil, func(record protocol.Layer) ([]protocol.Change, error) {
+		return protocol.MergeDownChanges(lower, upper, record.Family), nil
+	})
+	for more := true; more && err == nil; more = len(children) > 0 {
+		moved := children[:min(len(children), changesMax/2)]
+		err = step(moved, func(record protocol.Layer) (changes []protocol.Change, err error) {
+			if len(children) == 0 {
+				return tombstoneChanges(upper, record), nil
+			}
+			return r.relink(slices.DeleteFunc(slices.Clone(moved), func(id ashlar.LayerID) bool { return !slices.Contains(children, id) }), lower)
+		})
+	}
+	return err
+}
+
+// relink returns the changes that put layers on another parent.
+func (r *Replica) relink(layers []ashlar.LayerID, parent ashlar.LayerID) (changes []protocol.Change, err error) {
+	for _, id := range layers {
+		record, err := r.Disk.Layer(id)
+		if err != nil {
+			return nil, err
+		}
+		want := record
+		want.Parent = parent
+		changes = append(changes, protocol.RecordChanges(id, record, want, extent.Version{})...)
+	}
+	return changes, nil
 }
 
 func (r *Replica) children(parent, family ashlar.LayerID) (children []ashlar.LayerID, err error) {

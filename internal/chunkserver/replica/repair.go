@@ -35,6 +35,9 @@ func (r *Replica) findHere(blocks []extent.Block, family bool) error {
 			err := r.Disk.Fetch(layer, same)
 			return !family || !slices.ContainsFunc(same, lacking), err
 		})
+		if family && err == nil {
+			err = eachBlock(same, r.findByHash)
+		}
 		if err != nil {
 			return err
 		}
@@ -69,7 +72,7 @@ func (r *Replica) find(ctx context.Context, blocks []extent.Block, source ashlar
 	if err != nil || !slices.ContainsFunc(blocks, lacking) {
 		return err
 	}
-	if err := r.findHere(blocks, true); err != nil {
+	if err := r.fetch(ctx, r.ID, blocks); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -91,28 +94,45 @@ func (r *Replica) find(ctx context.Context, blocks []extent.Block, source ashlar
 
 // fetch asks one disk for the blocks that have no data yet.
 func (r *Replica) fetch(ctx context.Context, disk ashlar.DiskID, blocks []extent.Block) error {
-	request := &protocol.Fetch{Blocks: slices.DeleteFunc(slices.Clone(blocks), found)}
+	s := r.State()
+	request := &protocol.Fetch{Blocks: slices.DeleteFunc(slices.Clone(blocks), found), Base: s.Base, Original: s.Original(), Unclean: s.Unclean(r.Disk.Life())}
 	if len(request.Blocks) == 0 {
 		return nil
+	}
+	if err := r.dateImports(s, request.Blocks); err != nil {
+		return err
+	}
+	answers, err := r.ask(ctx, disk, request)
+	if err != nil {
+		return err
+	}
+	for i := range blocks {
+		if b := &blocks[i]; b.Data == nil {
+			a := answers[0]
+			if b.Unreachable = b.Unreachable || a.Unreachable; len(a.Data) == extent.BlockSize && extent.HasHash(a.Data, cmp.Or(b.Hash, a.Hash)) {
+				b.Data, b.Hole = a.Data, a.Hole
+			} else if disk == r.ID || b.Version.Imported() { // another disk may have imported bytes under another identity
+				b.Hash = cmp.Or(b.Hash, a.Hash)
+			}
+			answers = answers[1:]
+		}
+	}
+	return nil
+}
+
+// ask sends a Fetch, and returns the answer for each block.
+func (r *Replica) ask(ctx context.Context, disk ashlar.DiskID, request *protocol.Fetch) ([]extent.Block, error) {
+	if disk == r.ID {
+		return r.answer(request)
 	}
 	reply, err := r.Host.Call(ctx, disk, request)
 	if err == nil && len(reply.Blocks) != len(request.Blocks) {
 		err = fmt.Errorf("%w: the reply has %d blocks instead of %d", ashlar.Corrupt, len(reply.Blocks), len(request.Blocks))
 	}
 	if err != nil {
-		return &replicaError{disk, err}
+		return nil, &replicaError{disk, err}
 	}
-	answers := reply.Blocks
-	for i := range blocks {
-		if b := &blocks[i]; b.Data == nil {
-			a := answers[0]
-			if b.Unreachable = b.Unreachable || a.Unreachable; len(a.Data) == extent.BlockSize && extent.HashBlock(a.Data) == cmp.Or(b.Hash, a.Hash) {
-				b.Data = a.Data
-			}
-			answers = answers[1:]
-		}
-	}
-	return nil
+	return reply.Blocks, nil
 }
 
 // verify repairs the damaged blocks of some pieces. It returns those that no reachable disk has.

@@ -18,7 +18,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,13 +35,11 @@ const (
 	receiptPrefix = "receipt-"
 )
 
-// acceptedLife is a life that no disk reaches, so a replica that has it counts as unclean.
-const acceptedLife = math.MaxUint64
-
 // Config describes a replica.
 type Config struct {
 	ID        ashlar.DiskID
 	Disk      Disk
+	Old       OldDisk // nil unless the disk was imported, and still has its old records
 	Host      Host
 	Scheduler Scheduler
 	Limits    Limits
@@ -100,7 +97,11 @@ func Open(c Config) (*Replica, error) {
 	r := &Replica{Config: c, keptAt: c.Scheduler.Now()}
 	err := r.load()
 	if err == nil && c.Disk.Incomplete() != "" && !r.state.Incomplete {
-		err = r.saveDurably(protocol.State{Loss: r.state.Loss, Incomplete: true})
+		s := protocol.State{Loss: r.state.Loss, Incomplete: true}
+		if r.state.Base != (protocol.Base{}) { // the disk may have lost a part of a comparison
+			s.Base.Nonce = c.Scheduler.Random()
+		}
+		err = r.saveDurably(s)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the replica on disk %d: %w", c.ID, err)
@@ -184,7 +185,7 @@ func (r *Replica) Close() {
 func (r *Replica) Accept() error {
 	return r.exclusive(context.Background(), nil, func() error {
 		s := r.State()
-		s.Life, s.Incomplete = acceptedLife, false
+		s.Life, s.Incomplete = protocol.LostLife, false
 		return r.saveDurably(s)
 	})
 }

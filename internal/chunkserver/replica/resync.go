@@ -16,6 +16,15 @@ func (t *term) resynchronize(disk ashlar.DiskID) error {
 	}
 	p.syncing = true
 	defer t.detach(p)
+	t.mu.Lock()
+	t.converted[disk] = !protocol.Unconverted(p.state.Mark())
+	t.mu.Unlock()
+	defer t.delayMerges()()
+	own := t.currentPeers()[0]
+	imported, err := t.compareImports(own, p)
+	if err != nil {
+		return err
+	}
 	// Each operation is now either finished, or sent to the replica too.
 	err = t.ordered(p.ctx, &protocol.Lock{}, func() error {
 		t.mu.Lock()
@@ -24,7 +33,7 @@ func (t *term) resynchronize(disk ashlar.DiskID) error {
 		return nil
 	})
 	if err == nil {
-		err = t.equalize(t.currentPeers()[0], p)
+		err = t.equalize(own, p, imported)
 	}
 	if err == nil { // this shortens the sync for which the group waits
 		_, err = t.call(p, &protocol.Mark{Link: p.link, Sync: true})
@@ -74,9 +83,9 @@ func (t *term) list(after extent.Version, peers ...*peer) (spans []extent.Span, 
 	return protocol.Union(spans), nil
 }
 
-// equalize makes a replica equal to the primary.
-func (t *term) equalize(own, p *peer) error {
-	live, obsolete, err := t.candidates(own, p)
+// equalize makes a replica equal to the primary, wherever their change lists or some further spans say.
+func (t *term) equalize(own, p *peer, further []extent.Span) error {
+	live, obsolete, err := t.candidates(own, p, further)
 	if err != nil {
 		return err
 	}
@@ -111,12 +120,12 @@ func (t *term) equalize(own, p *peer) error {
 }
 
 // candidates returns the spans in which a replica may differ, apart from the layers that the primary lacks, and those layers.
-func (t *term) candidates(own, p *peer) (live, obsolete []extent.Span, err error) {
+func (t *term) candidates(own, p *peer, further []extent.Span) (live, obsolete []extent.Span, err error) {
 	spans, err := t.list(protocol.Common(t.State(), p.state), own, p)
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, span := range spans {
+	for _, span := range protocol.Union(append(spans, further...)) {
 		if record, err := t.Disk.Layer(span.Layer); err != nil {
 			return nil, nil, err
 		} else if record.Live() {
@@ -164,10 +173,7 @@ func (t *term) send(p *peer, spans []extent.Span, purpose protocol.Purpose, byte
 		if pieces, err = t.nextPieces(&spans, protocol.ForComparing, bytes); err != nil {
 			break
 		}
-		var next []extent.Span
-		for _, piece := range pieces {
-			next = append(next, piece.Span)
-		}
+		next := spansOf(pieces)
 		err = t.ordered(p.ctx, &protocol.Lock{Spans: slices.Clone(next), Shared: true}, func() error {
 			pieces, err := t.nextPieces(&next, purpose, bytes)
 			if err != nil {

@@ -26,7 +26,11 @@ func (r *Replica) scan(span extent.Span, runs int, purpose protocol.Purpose) (*p
 			case purpose == protocol.ForScrubbing && e.Kind != extent.Zero:
 				sums := r.Disk.Sums(&e)
 				for i := range sums.Len() {
-					p.Hash += sums.BlockHash(i)
+					if e.Version.Epoch == 0 { // only a copy of an imported block has a hash
+						p.Hash += uint64(sums.CRC(i))
+					} else {
+						p.Hash += sums.BlockHash(i)
+					}
 				}
 				known, e.Kind = known && sums != nil && e.Kind != extent.Missing, extent.Data
 			case purpose == protocol.ForCopying && e.Kind == extent.Cold:
@@ -97,6 +101,13 @@ func summaries(pieces []*protocol.Piece) (list []protocol.Summary) {
 		list = append(list, p.Summary())
 	}
 	return list
+}
+
+func spansOf(pieces []*protocol.Piece) (spans []extent.Span) {
+	for _, p := range pieces {
+		spans = append(spans, p.Span)
+	}
+	return spans
 }
 
 func (r *Replica) allLayers() (spans []extent.Span, err error) {

@@ -98,8 +98,14 @@ func (t *term) settle(p *peer, span extent.Span) (compared extent.Span, differs 
 		return span, true, err
 	}
 	transfer := &transfer{Replica: t.Replica, ctx: t.ctx, source: p.disk, mark: t.State().ListAt(t.last()), claim: store.Repair}
-	if err = transfer.take(other, protocol.Highest); err == nil {
-		own, err = t.scan(other.Span, math.MaxInt, protocol.ForCopying)
+	return other.Span, true, t.spread(other.Span, transfer.take(other, protocol.Highest))
+}
+
+// spread makes the other replicas equal to the primary in a locked span that it has changed alone. err is the result of that change.
+func (t *term) spread(span extent.Span, err error) error {
+	var own *protocol.Piece
+	if err == nil {
+		own, err = t.scan(span, math.MaxInt, protocol.ForCopying)
 	}
 	for _, p := range t.currentPeers()[1:] {
 		if err == nil && !t.detach(p) {
@@ -108,19 +114,13 @@ func (t *term) settle(p *peer, span extent.Span) (compared extent.Span, differs 
 	}
 	// The copy may still arrive, so the span stays locked until the term ends.
 	t.retry(t.ctx, func() error { return t.blame(err) })
-	return other.Span, true, err
+	return err
 }
 
 // Search returns when the primary needs no block of a disk that has left the group. Only then may that disk delete its replica (I-16).
 func (r *Replica) Search(epoch ashlar.Epoch, disk ashlar.DiskID) error {
 	return r.serve(epoch, nil, func(t *term) error {
-		search := func(n int) {
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			t.searches += n
-		}
-		search(1)
-		defer search(-1)
+		defer t.delayMerges()()
 		t.Drain()
 		spans, err := t.allLayers()
 		for len(spans) > 0 && err == nil {

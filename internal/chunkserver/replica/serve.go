@@ -122,7 +122,7 @@ func (r *Replica) Read(a Address, position uint64, dst []byte) (crcs []uint32, e
 func (t *term) readIntact(layer ashlar.LayerID, position uint64, dst []byte) ([]uint32, error) {
 	crcs, lost, err := t.read(t.ctx, layer, position, dst)
 	if len(lost) > 0 {
-		return nil, ashlar.E("read", ashlar.Corrupt, fmt.Sprint("layer ", layer), &store.Damage{Positions: lost})
+		return nil, cmp.Or(t.awaitImports(layer, lost[0]), error(ashlar.E("read", ashlar.Corrupt, fmt.Sprint("layer ", layer), &store.Damage{Positions: lost})))
 	}
 	return crcs, err
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -15,7 +16,7 @@ import (
 // formerWait is how long an unclean primary waits for the replicas that were in sync with it.
 const formerWait = 5 * time.Second
 
-var errOutdated = errors.New("the replica lacks durable changes that another one has")
+var errOutdated = errors.New("the replica may lack durable changes that another one has")
 
 // takeOver makes the in-sync replicas equal and durable, and then starts to serve (I-4). The primary first
 // takes what the others have in addition, and they then take its state.
@@ -48,7 +49,7 @@ func (t *term) takeOver() (err error) {
 		p := peers[i+1]
 		_, err := t.call(p, &protocol.Prepare{Link: p.link, Unfinished: t.State().Unfinished, Loss: join.Loss, Results: join.Results})
 		if err == nil {
-			err = t.equalize(own, p)
+			err = t.equalize(own, p, nil)
 		}
 		if err != nil {
 			return err
@@ -83,7 +84,7 @@ func (t *term) openInSync(ctx context.Context) ([]*peer, error) {
 		case err != nil:
 		case protocol.Outdated(peers[0].state, p.state):
 			err = &replicaError{t.ID, errOutdated}
-		case protocol.Outdated(p.state, peers[0].state):
+		case p != peers[0] && protocol.MustResynchronize(p.state, peers[0].state):
 			err = &replicaError{p.disk, errOutdated}
 		}
 	}
@@ -97,18 +98,23 @@ func (t *term) gather(own *peer, others []*peer) error {
 			return err
 		}
 	}
-	if own.state.Unclean(t.Disk.Life()) {
-		t.askFormer(own)
-	}
 	unsettled, err := t.unsettled(own.state)
-	if unsettled && err == nil {
-		err = t.announce()
+	switch life := t.Disk.Life(); {
+	case err != nil:
+		return err
+	case own.state.Original() && (unsettled || own.state.MayLackChunks(life)):
+		t.askFormer(own, t.complete)
+	case own.state.Unclean(life):
+		t.askFormer(own, t.rollForward)
 	}
-	return err
+	if unsettled, err = t.unsettled(own.state); unsettled && err == nil {
+		return t.announce()
+	}
+	return cmp.Or(err, t.announceLastSteps(own.state))
 }
 
-// askFormer rolls forward from the replicas that were in sync with the primary until it lost its unsynced changes.
-func (t *term) askFormer(own *peer) {
+// askFormer calls take for the replicas that were in sync with the primary until it lost its unsynced changes, or was imported.
+func (t *term) askFormer(own *peer, take func(own, other *peer) error) {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
 	disks := slices.DeleteFunc(slices.Clone(own.state.InSync), func(d ashlar.DiskID) bool {
@@ -127,7 +133,7 @@ func (t *term) askFormer(own *peer) {
 	})
 	for _, p := range former {
 		if p != nil {
-			_ = t.rollForward(own, p) // the loss is recorded in any case
+			_ = take(own, p) // a loss is recorded in any case
 		}
 	}
 }
@@ -155,7 +161,7 @@ func (t *term) rollForward(own, other *peer) error {
 	if err != nil {
 		return err
 	}
-	transfer := &transfer{Replica: t.Replica, ctx: t.ctx, source: other.disk, mark: own.state.ListAt(mark), claim: store.Ordered, optional: true}
+	transfer := t.optionalTransfer(own, other)
 	choose := func(own, other extent.List) extent.List {
 		runs := protocol.RollForward(own, other, mark)
 		// An interrupted takeover can have dropped a write that the other replica still has.
@@ -167,19 +173,31 @@ func (t *term) rollForward(own, other *peer) error {
 			transfer.skipped = true
 			continue
 		}
-		for span.Start < span.End {
-			reply, err := t.call(other, &protocol.Scan{Link: other.link, Span: span, Purpose: protocol.ForCopying})
-			if err != nil {
-				return err
-			}
-			span.Start = reply.Piece.End
-			if err := transfer.take(reply.Piece, choose); err != nil {
-				return err
-			}
+		if err := t.takeSpan(transfer, other, span, choose); err != nil {
+			return err
 		}
 	}
 	if transfer.skipped {
 		return nil
 	}
 	return t.changeResults(t.ctx, 0, func(r *protocol.Results) { r.Confirm(other.results) })
+}
+
+func (t *term) optionalTransfer(own, other *peer) *transfer {
+	return &transfer{Replica: t.Replica, ctx: t.ctx, source: other.disk, mark: own.state.ListAt(own.state.Mark()), claim: store.Ordered, optional: true}
+}
+
+// takeSpan gives the primary the runs in a span that choose selects from its own and another replica's.
+func (t *term) takeSpan(transfer *transfer, other *peer, span extent.Span, choose func(own, other extent.List) extent.List) error {
+	for span.Start < span.End {
+		reply, err := t.call(other, &protocol.Scan{Link: other.link, Span: span, Purpose: protocol.ForCopying})
+		if err != nil {
+			return err
+		}
+		span.Start = reply.Piece.End
+		if err := transfer.take(reply.Piece, choose); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -40,11 +40,13 @@ type term struct {
 	resigned  bool
 	announced bool
 	marking   bool
-	// searches counts the running calls of Search, and admitted the changes of the running layer operations.
-	searches, admitted int
-	reported           map[Report]bool
+	// mergeDelays counts the running searches and resynchronizations, and admitted the changes of the running layer operations.
+	mergeDelays, admitted int
+	reported              map[Report]bool
 	// removed has the layers that were deleted in this epoch, so that no late write creates them again.
 	removed map[ashlar.LayerID]bool
+	// converted has the syncing replicas that are known to need no first comparison after an import.
+	converted map[ashlar.DiskID]bool
 }
 
 // peer is the primary's side of a link.
@@ -74,7 +76,7 @@ func (e *replicaError) Error() string {
 func (e *replicaError) Unwrap() error { return e.err }
 
 func newTerm(r *Replica, config ashlar.Group) *term {
-	t := &term{Replica: r, config: config, reported: map[Report]bool{}, removed: map[ashlar.LayerID]bool{}}
+	t := &term{Replica: r, config: config, reported: map[Report]bool{}, removed: map[ashlar.LayerID]bool{}, converted: map[ashlar.DiskID]bool{}}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.announced = config.Count(ashlar.InSync) == len(config.Members)
 	return t

@@ -54,7 +54,7 @@ type image struct {
 func (m *image) with(e replica.Edit) *image {
 	b := e.Mark.Append(make([]byte, 0, 256))
 	for _, c := range e.Changes {
-		b = c.Version.Append(c.Record.Append(coding.AppendUints(b, uint64(c.Kind), uint64(c.Layer), c.Start, c.End, uint64(c.Lower))))
+		b = c.Version.Append(c.Record.Append(coding.AppendUints(b, uint64(c.Kind), uint64(c.Layer), c.Start, c.End, uint64(c.Merged))))
 	}
 	for _, v := range e.Values {
 		b = coding.AppendBytes(coding.AppendBytes(b, v.Name), v.Value)
@@ -77,7 +77,7 @@ func (m *image) apply(e replica.Edit) *image {
 		case protocol.DeleteLayer:
 			l.record, l.extents = protocol.Layer{}, nil
 		case protocol.MergeLayer:
-			lower := &next.layers[c.Lower]
+			lower := &next.layers[c.Merged]
 			l.record.Parent, l.extents = lower.record.Parent, l.extents.Over(lower.extents)
 			lower.record, lower.extents = protocol.Layer{}, nil
 		default:

@@ -41,7 +41,7 @@ const (
 	SetLayer ChangeKind = iota
 	// DeleteLayer deletes the layer, if it exists.
 	DeleteLayer
-	// MergeLayer moves what shows of the layer Lower into the layer, and deletes Lower.
+	// MergeLayer joins the layer with Merged, which is its parent or its child, and deletes Merged.
 	MergeLayer
 	// PutZeros makes the span read as zeros. It can start at any byte.
 	PutZeros
@@ -63,7 +63,7 @@ type Change struct {
 	// Time is when the extent was first written, in seconds since 1970.
 	Time   uint32
 	Record Layer
-	Lower  ashlar.LayerID
+	Merged ashlar.LayerID
 	Stripe string
 	// Data ends before the span if only zeros complete its last block.
 	Data []byte
@@ -115,7 +115,7 @@ func (op *Op) Number(v extent.Version, time uint32) {
 func appendLayerOp(b []byte, op *Op) []byte {
 	b = coding.AppendUints(op.Version.Append(b), uint64(len(op.Changes)))
 	for _, c := range op.Changes {
-		b = c.Record.Append(coding.AppendUints(b, uint64(c.Kind), uint64(c.Layer), c.Start, c.End, uint64(c.Time), uint64(c.Lower)))
+		b = c.Record.Append(coding.AppendUints(b, uint64(c.Kind), uint64(c.Layer), c.Start, c.End, uint64(c.Time), uint64(c.Merged)))
 	}
 	return b
 }
@@ -125,7 +125,7 @@ func readLayerOp(r *coding.Reader) *Op {
 	for range r.Count() {
 		op.Changes = append(op.Changes, Change{
 			Kind: ChangeKind(r.UintUpTo(uint64(PutZeros))), Span: extent.Span{Layer: ashlar.LayerID(r.Uint()), Start: r.Uint(), End: r.Uint()},
-			Version: op.Version, Time: uint32(r.UintUpTo(1<<32 - 1)), Lower: ashlar.LayerID(r.Uint()), Record: ReadLayer(r),
+			Version: op.Version, Time: uint32(r.UintUpTo(1<<32 - 1)), Merged: ashlar.LayerID(r.Uint()), Record: ReadLayer(r),
 		})
 	}
 	return op
@@ -183,7 +183,13 @@ func (c *Cut) Changes(l Layer) []Change {
 
 // MergeChanges returns the changes that merge a layer into its only child.
 func MergeChanges(lower, upper, family ashlar.LayerID) []Change {
-	return []Change{{Kind: MergeLayer, Span: extent.Span{Layer: upper}, Lower: lower}, setLayer(lower, Layer{Family: family, Tombstone: true})}
+	return []Change{{Kind: MergeLayer, Span: extent.Span{Layer: upper}, Merged: lower}, setLayer(lower, Layer{Family: family, Tombstone: true})}
+}
+
+// MergeDownChanges returns the changes that merge a frozen layer into its parent. The layer remains as an empty
+// one, so that its children can be moved in steps.
+func MergeDownChanges(lower, upper, family ashlar.LayerID) []Change {
+	return []Change{{Kind: MergeLayer, Span: extent.Span{Layer: lower}, Merged: upper}, setLayer(upper, Layer{Parent: lower, Family: family, Generation: Merging})}
 }
 
 func setLayer(id ashlar.LayerID, l Layer) Change {

@@ -111,7 +111,43 @@ type Join struct {
 type Stripes struct{ Link }
 
 // Fetch asks any replica for Blocks by their identity. The reply has all of them, with the Data of those that are intact.
-type Fetch struct{ Blocks []extent.Block }
+type Fetch struct {
+	Blocks []extent.Block
+	// Base is that of the imported blocks. Original and Unclean describe the asker.
+	Base              Base
+	Original, Unclean bool
+	// OnlyHashes replaces the data by its hash. The hash of the other blocks is 0.
+	OnlyHashes bool
+}
+
+// Inventory asks for the Entries of an imported disk: its layer records and its chunks, and which of those are doubtful or have
+// changed after an epoch. The reply says if there are More, or if the disk has Forgotten them.
+type Inventory struct {
+	Link
+	After ashlar.Epoch
+	// Skip is the number of entries in the previous replies.
+	Skip int
+}
+
+// Import makes a replica import a bounded part of some layers. The reply says if there is More.
+type Import struct {
+	Link
+	Layers []ashlar.LayerID
+}
+
+// Check makes a replica compare the bytes of its imported blocks with those of the primary, whose base it names.
+// The requests of a link have ascending spans. The reply has the Spans that remain.
+type Check struct {
+	Link
+	Base  Base
+	Spans []extent.Span
+}
+
+// Rebase makes a replica take the primary's base, except for the blocks that Check has not confirmed.
+type Rebase struct {
+	Link
+	Base Base
+}
 
 // Linked is a request that a replica executes only for its current link.
 type Linked interface {
@@ -137,6 +173,7 @@ type Reply struct {
 	More, Forgotten bool
 	Piece           *Piece
 	Stripes         []string
+	Entries         []Entry
 	// Different has indexes of the request's pieces.
 	Different []int
 	// Blocks also has, after a scrub, those that could not be repaired.

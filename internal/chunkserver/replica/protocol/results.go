@@ -86,6 +86,22 @@ func (t *Results) Add(r Receipt, v extent.Version) {
 	}
 }
 
+// Import adds the outcome of a write of a release up to 0.15.0. The next takeover does not evict it.
+func (t *Results) Import(id ashlar.SessionID, seq uint64, outcome Outcome) {
+	s := t.session(id)
+	s.used, s.writes[seq] = extent.Version{Op: 1}, max(s.writes[seq], outcome)
+}
+
+// Forget notes that the receipts of a session up to a write may be missing. For session 0, seq is the highest
+// session of which all may be.
+func (t *Results) Forget(id ashlar.SessionID, seq uint64) {
+	if id == 0 {
+		t.evicted = max(t.evicted, ashlar.SessionID(seq))
+	} else {
+		t.session(id).raise(0, seq, extent.Version{})
+	}
+}
+
 // Expect adds the writes that only another replica knows as Unknown. It must precede taking their data.
 func (t *Results) Expect(other *Results) {
 	t.merge(other, func(own, theirs Outcome) Outcome { return cmp.Or(own, min(theirs, Unknown)) })

@@ -248,27 +248,38 @@ func chunkEnd(position uint64) uint64 {
 	return extent.Position(extent.Chunk(position), 0) + extent.Position(1, 0)
 }
 
-// Fill gives the PutData among some changes the data of their blocks. It turns them into PutMissing where the blocks have none.
+// Fill gives the PutData among some changes the data of their blocks. It turns them into PutMissing where the blocks have none,
+// and into PutZeros where they are holes.
 func Fill(changes []Change, blocks []extent.Block) (filled []Change) {
 	for _, c := range changes {
 		if c.Kind != PutData {
 			filled = append(filled, c)
 		}
 		for c.Kind == PutData && c.Start < c.End {
-			part, found := c, blocks[0].Data != nil
-			for ; c.Start < c.End && (blocks[0].Data != nil) == found; blocks = blocks[1:] {
+			part := c
+			for part.Kind = changeFor(&blocks[0]); c.Start < c.End && changeFor(&blocks[0]) == part.Kind; blocks = blocks[1:] {
 				size := min(extent.BlockSize, c.End-c.Start)
-				if c.Start += size; found {
+				if c.Start += size; part.Kind == PutData {
 					part.Data = append(part.Data, blocks[0].Data[:size]...)
 				}
 			}
-			if part.End = c.Start; !found {
-				part.Kind = PutMissing
+			if part.End = c.Start; part.Kind == PutZeros {
+				part.End = extent.RoundUp(part.End)
 			}
 			filled = append(filled, part)
 		}
 	}
 	return filled
+}
+
+func changeFor(b *extent.Block) ChangeKind {
+	switch {
+	case b.Data == nil:
+		return PutMissing
+	case b.Hole:
+		return PutZeros
+	}
+	return PutData
 }
 
 // Moves returns the moves that give another layer those of its runs that a piece has in the same version.

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -58,7 +59,15 @@ type State struct {
 	Life uint64
 	// Incomplete says that the disk may have lost durable changes.
 	Incomplete bool
+	// Base names the bytes of the imported blocks. Rebased says that the replica has taken it from another.
+	Base    Base
+	Rebased bool
+	// FalseHoles says that a resynchronization may have yet to put imported blocks where the replica now has holes.
+	FalseHoles bool
 }
+
+// LostLife is a life that no disk reaches, so a replica that has it counts as unclean.
+const LostLife = math.MaxUint64
 
 // Mark returns the committed mark. The replica has every operation up to it, because a disk keeps a prefix of its transactions.
 func (s State) Mark() extent.Version {
@@ -85,7 +94,7 @@ func (s State) Unclean(life uint64) bool { return s.Life != 0 && s.Life != life 
 // Joined returns the state of a replica that equals the group at a mark.
 func (s State) Joined(mark extent.Version) State {
 	earlier := slices.DeleteFunc(slices.Clone(s.History), func(p Period) bool { return p.Last.Compare(mark) > 0 })
-	s.History, s.Incomplete = append(earlier[max(0, len(earlier)+1-periodsMax):], Period{mark.Op, mark}), false
+	s.History, s.Incomplete, s.FalseHoles = append(earlier[max(0, len(earlier)+1-periodsMax):], Period{mark.Op, mark}), false, false
 	return s
 }
 
@@ -128,7 +137,7 @@ func (s State) LacksChangeOf(layer ashlar.LayerID, ops []*Op) bool {
 func (s State) Removed(layer ashlar.LayerID) bool {
 	return slices.ContainsFunc(s.Unfinished, func(op *Op) bool {
 		return slices.ContainsFunc(op.Changes, func(c Change) bool {
-			return c.Kind == DeleteLayer && c.Layer == layer || c.Kind == MergeLayer && c.Lower == layer
+			return c.Kind == DeleteLayer && c.Layer == layer || c.Kind == MergeLayer && c.Merged == layer
 		})
 	})
 }
@@ -168,7 +177,8 @@ func (s State) Encode() string {
 	for _, disk := range s.InSync {
 		b = coding.AppendUints(b, uint64(disk))
 	}
-	return string(coding.AppendUints(b, uint64(s.Loss), s.Life, coding.Flag(s.Incomplete)))
+	b = coding.AppendUints(b, uint64(s.Loss), s.Life, coding.Flag(s.Incomplete))
+	return string(coding.AppendUints(b, s.Base.Nonce, uint64(s.Base.Epoch), coding.Flag(s.Rebased), coding.Flag(s.FalseHoles)))
 }
 
 // DecodeState decodes a state. The empty string is the state of a new replica.
@@ -188,5 +198,6 @@ func DecodeState(stored string) (s State, err error) {
 		s.InSync = append(s.InSync, ashlar.DiskID(r.UintUpTo(1<<32-1)))
 	}
 	s.Loss, s.Life, s.Incomplete = ashlar.Epoch(r.Uint()), r.Uint(), r.Flag()
+	s.Base, s.Rebased, s.FalseHoles = Base{r.Uint(), ashlar.Epoch(r.Uint())}, r.Flag(), r.Flag()
 	return s, r.Finish()
 }

@@ -11,6 +11,12 @@ func Outdated(s, other State) bool {
 	return s.Incomplete || !other.Incomplete && s.Mark().Compare(other.Stable) < 0
 }
 
+// MustResynchronize reports whether an in-sync replica is outdated, or has never been compared with the primary
+// since an import. That comparison can read much data, so the group does not wait for it.
+func MustResynchronize(s, primary State) bool {
+	return Outdated(s, primary) || Unconverted(s.Mark()) || s.Base != primary.Base
+}
+
 // IsSource reports whether another replica can have operations that follow the primary's mark.
 func IsSource(primary, other State) bool {
 	common := Common(primary, other)
