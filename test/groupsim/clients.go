@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -45,6 +46,8 @@ type clientWrite struct {
 	file       *file
 	first, end int
 	address    replica.Address
+	// old says that the old release has begun the write. A power loss makes it forget that.
+	old bool
 }
 
 func (w *clientWrite) cells() []cell { return w.file.cells[w.first:w.end] }
@@ -170,6 +173,14 @@ func (s *sim) write(f *file, first, n int, zeros bool, attempts int) {
 	}
 	f.writes = append(f.writes, w)
 	stale := w.address != f.address
+	if w.old = s.past.runs(); w.old {
+		s.unsyncedOld = append(s.unsyncedOld, w)
+		if s.past.write(&request) {
+			s.written(w, nil, false, nil)
+			c.waiting, w.replied = c.waiting[:len(c.waiting)-1], true
+			return
+		}
+	}
 	s.used[w.address.Layer]++
 	s.background(func() {
 		defer func() { s.used[w.address.Layer]-- }()
@@ -178,7 +189,7 @@ func (s *sim) write(f *file, first, n int, zeros bool, attempts int) {
 		earlier := c.writes[:request.Lowest-1]
 		err := s.request(attempts, func(p *process, epoch ashlar.Epoch, retry bool) error {
 			attempt := request
-			attempt.Epoch, attempt.Retry = epoch, retry
+			attempt.Epoch, attempt.Retry = epoch, retry || w.old
 			err := p.replica.Write(attempt)
 			if s.logf("write %d (%d/%d) to cells %d-%d of %v on disk %d: %v", w.value, c.id, request.Seq, first, w.end, attempt.Address, p.node.id, err); s.answered(p, err) {
 				s.written(w, earlier, stale, err)
@@ -209,7 +220,7 @@ func (s *sim) written(w *clientWrite, earlier []*clientWrite, stale bool, err er
 		}
 	case kind == ashlar.WrongGeneration && (w.address != w.file.address || w.file.busy):
 		for _, c := range w.cells() {
-			c.kill(now, func(c candidate) bool { return c.write == &w.write })
+			c.kill(now, func(c candidate) bool { return c.write == &w.write && (!w.old || s.loss == 0) })
 		}
 	case kind == ashlar.Corrupt && s.counts.damaged, kind == ashlar.NoSpace && s.counts.filled, kind == ashlar.OutcomeUnknown, kind == ashlar.NoSession:
 	default:
@@ -255,7 +266,7 @@ func (s *sim) checkRead(f *file, first int, data []byte, crcs []uint32, start in
 		got := data[i*cellSize:][:cellSize]
 		value := binary.LittleEndian.Uint64(got)
 		if fill(want, value, position(first+i)); string(got) != string(want) {
-			value = anything - 1
+			value = garbled
 		}
 		if reverted, err := f.cells[first+i].read(value, start, now); err != nil {
 			s.fail("cell %d of layer %d is wrong: %v", first+i, f.address.Layer, err)
@@ -320,19 +331,37 @@ func (s *sim) salvage(f *file, block int) {
 	})
 }
 
+// job is work that can take longer than a call. It has the result of each process.
+type job map[*process]error
+
+var errRunning = fmt.Errorf("%w: the job still runs", ashlar.Busy)
+
+// poll returns nil if a process has done the work. Otherwise it starts that, unless it is running.
+func (j job) poll(p *process, work func() error) error {
+	if err, started := j[p]; started && (err == nil || errors.Is(err, errRunning)) {
+		return err
+	}
+	j[p] = errRunning
+	p.Go(func() { j[p] = work() })
+	return errRunning
+}
+
 func (s *sim) scrub() {
+	scrub := job{}
 	s.background(func() {
 		_ = s.request(never, func(p *process, epoch ashlar.Epoch, _ bool) error {
-			return p.replica.Scrub(epoch, func(_ uint64, findings []replica.Finding) error {
-				for _, f := range findings {
-					if s.logf("scrub: %+v", f); !f.Lost && !s.counts.diverged {
-						s.fail("a scrub has found a difference: %+v", f)
-					} else if !f.Lost {
-						s.counts.Differences++
-					}
-				}
-				return nil
-			})
+			return scrub.poll(p, func() error { return p.replica.Scrub(epoch, s.scrubFound) })
 		})
 	})
+}
+
+func (s *sim) scrubFound(_ uint64, findings []replica.Finding) error {
+	for _, f := range findings {
+		if s.logf("scrub: %+v", f); !f.Lost && !s.counts.diverged && !s.counts.recordsLost {
+			s.fail("a scrub has found a difference: %+v", f)
+		} else if !f.Lost {
+			s.counts.Differences++
+		}
+	}
+	return nil
 }

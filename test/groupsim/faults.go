@@ -6,6 +6,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replica"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replica/protocol"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
@@ -46,7 +47,9 @@ func (s *sim) trap(n *node, calls int, f func()) {
 // losePower keeps a random part of what was not synced, or nothing of it.
 func (s *sim) losePower(n *node) {
 	if n.unclean = true; s.knobs.keepUnsynced && s.rng.IntN(2) == 0 {
-		n.fs = n.fs.CrashClone(s.rng)
+		if n.fs = n.fs.CrashClone(s.rng); n.old && !n.imported {
+			s.allowTornCells()
+		}
 	} else {
 		n.fs = n.fs.CrashClone(nil)
 	}
@@ -105,6 +108,14 @@ func (s *sim) damage(n *node, f *file, block, kind int) {
 		return
 	}
 	name, offset := path.Join(storeDir, "segments", fmt.Sprintf("%012x", list[0].Segment)), int64(segment.DataStart+list[0].Offset)
+	if list[0].Segment >= segment.FirstAdopted {
+		layer := span.Layer
+		if list[0].Version.Imported() {
+			layer = ashlar.LayerID(list[0].Version.Op)
+		}
+		name, offset = oldName(layer, span.Start), int64(oldDataStart+list[0].Offset)
+		s.counts.recordsLost = s.counts.recordsLost || kind == vanished
+	}
 	s.logf("disk %d gets damage of kind %d in version %s of position %x", n.id, kind, describe(list[0].Version), span.Start)
 	s.damaged()
 	// A file that has vanished cannot be damaged further.
@@ -202,7 +213,9 @@ func (s *sim) loseFiles(n *node, how int) {
 func (s *sim) fill(n *node, kib int) {
 	n.fs.SetCapacity(0)
 	if u, _ := n.fs.Usage(storeDir); kib > 0 {
-		s.counts.filled = true
+		if s.counts.filled = true; n.old && !n.imported {
+			kib = max(kib, 600) // the journal comes out of the old reserve
+		}
 		n.fs.SetCapacity(u.Total - u.Free + uint64(kib)<<10)
 	}
 	if n.proc != nil {

@@ -35,7 +35,7 @@ type layer struct {
 
 // address returns the address that a client uses for a file. Some clients are out of date.
 func (s *sim) address(f *file) replica.Address {
-	if len(f.earlier) > 0 && s.rng.IntN(1000) < s.knobs.stale {
+	if len(f.earlier) > 0 && !s.past.runs() && s.rng.IntN(1000) < s.knobs.stale {
 		return f.earlier[s.rng.IntN(len(f.earlier))]
 	}
 	return f.address
@@ -65,7 +65,12 @@ func (s *sim) file(i int) *file {
 }
 
 // changeLayers repeats a request of the masters until they get a reply that it has succeeded, and then calls then.
-func (s *sim) changeLayers(request func(*replica.Replica, ashlar.Epoch) error, then func()) {
+// It first tries old, while the old release runs.
+func (s *sim) changeLayers(old func() bool, request func(*replica.Replica, ashlar.Epoch) error, then func()) {
+	if s.past.runs() && old() {
+		then()
+		return
+	}
 	s.background(func() {
 		_ = s.request(never, func(p *process, epoch ashlar.Epoch, _ bool) error {
 			err := request(p.replica, epoch)
@@ -85,7 +90,8 @@ func (s *sim) changeLayers(request func(*replica.Replica, ashlar.Epoch) error, t
 // cut gives a file a new address. The writes to the old one have ended by then (I-10).
 func (s *sim) cut(f *file, c protocol.Cut, address replica.Address, then func(now int)) {
 	c.Layer, c.Generation, f.busy = f.address.Layer, f.address.Generation+1, true
-	s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Cut(epoch, c) }, func() {
+	request := func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Cut(epoch, c) }
+	s.changeLayers(func() bool { return s.past.cut(c) }, request, func() {
 		s.logf("cut %+v", c)
 		now := s.tick()
 		for _, w := range f.writes {
@@ -107,6 +113,7 @@ func (s *sim) truncate(f *file, first int) {
 		f.cells[i].invoke(w)
 	}
 	address.Generation++
+	old := s.past.runs()
 	s.cut(f, protocol.Cut{Zeros: []extent.Span{{Start: position(first), End: extent.Endless}}}, address, func(now int) {
 		for _, c := range f.cells[first:] {
 			c.finish(w, now)
@@ -114,6 +121,12 @@ func (s *sim) truncate(f *file, first int) {
 			c.sync(now)
 		}
 	})
+	if old && f.busy { // the old release has truncated a part, and the new one truncates again
+		part := &write{invoked: w.invoked, replied: true}
+		for i := first; i < fileCells; i++ {
+			f.cells[i].invoke(part)
+		}
+	}
 }
 
 func (s *sim) snapshot(f *file) {
@@ -142,7 +155,8 @@ func (s *sim) delete(f *file) {
 
 func (s *sim) deleteLayer(id ashlar.LayerID) {
 	s.layers[id].merging, s.layers[id].deleting = true, true
-	s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Delete(epoch, []ashlar.LayerID{id}) }, func() {
+	request := func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Delete(epoch, []ashlar.LayerID{id}) }
+	s.changeLayers(func() bool { return s.past.delete(id) }, request, func() {
 		s.logf("deleted layer %d", id)
 		delete(s.layers, id)
 	})
@@ -152,23 +166,44 @@ func (s *sim) deleteLayer(id ashlar.LayerID) {
 func (s *sim) merge() {
 	ids := slices.Sorted(maps.Keys(s.layers))
 	for _, id := range ids {
-		children := slices.DeleteFunc(slices.Clone(ids), func(child ashlar.LayerID) bool { return s.layers[child].parent != id })
+		children := slices.DeleteFunc(slices.Clone(ids), func(child ashlar.LayerID) bool { return s.layers[child] == nil || s.layers[child].parent != id })
 		switch lower := s.layers[id]; {
-		case !lower.frozen || lower.merging:
+		case lower == nil || !lower.frozen || lower.merging:
 		case len(children) == 0:
 			s.deleteLayer(id)
 		case len(children) == 1 && !s.layers[children[0]].merging:
-			upper := s.layers[children[0]]
-			lower.merging, upper.merging = true, true
-			s.changeLayers(func(r *replica.Replica, epoch ashlar.Epoch) error { return r.Merge(epoch, id, children[0]) }, func() {
-				s.logf("merged layer %d into %d", id, children[0])
-				s.counts.Merges++
-				upper.parent, upper.merging = lower.parent, false
-				delete(s.layers, id)
-				s.tombstones = append(s.tombstones, id)
-			})
+			s.mergeLayers(id, children[0])
 		}
 	}
+}
+
+func (s *sim) mergeLayers(lowerID, upperID ashlar.LayerID) {
+	lower, upper := s.layers[lowerID], s.layers[upperID]
+	lower.merging, upper.merging = true, true
+	// Only the old release begins downward merges.
+	down := s.past.runs() && upper.frozen && s.rng.IntN(3) > 0
+	request := func(r *replica.Replica, epoch ashlar.Epoch) error {
+		if down {
+			return r.MergeDown(epoch, lowerID, upperID)
+		}
+		return r.Merge(epoch, lowerID, upperID)
+	}
+	s.changeLayers(func() bool { return s.past.merge(lowerID, upperID, down) }, request, func() {
+		removed, survivor := lowerID, upperID
+		if down {
+			removed, survivor = upperID, lowerID
+			for _, child := range s.layers {
+				if child.parent == upperID {
+					child.parent = lowerID
+				}
+			}
+		}
+		s.logf("merged layer %d into %d", removed, survivor)
+		s.counts.Merges++
+		s.layers[survivor].parent, s.layers[survivor].merging = lower.parent, false
+		delete(s.layers, removed)
+		s.tombstones = append(s.tombstones, removed)
+	})
 }
 
 // expire deletes the oldest tombstone, unless a client still uses its layer.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
@@ -232,10 +233,11 @@ func (o *owner) Now() time.Time { return time.Unix(1_800_000_000, int64(o.k.now)
 func (o *owner) Random() uint64 { return o.k.rng.Uint64() }
 
 // storeClock is the clock of the stores. They do no background work, so they never wait.
-type storeClock struct {
-	clock.Clock
-	k *kernel
-}
+type storeClock struct{ k *kernel }
+
+// Its timers never fire.
+func (storeClock) AfterFunc(time.Duration, func()) func() bool { return func() bool { return true } }
+func (storeClock) NewTicker(time.Duration) clock.Ticker        { return clock.Real.NewTicker(math.MaxInt64) }
 
 func (c storeClock) Now() clock.Time { return clock.Time(c.k.now) }
 func (c storeClock) Wall() int64     { return int64(c.k.now) }

@@ -256,19 +256,26 @@ func (m *masters) repair() {
 		}
 	}
 	if m.replaced = slices.DeleteFunc(slices.Clone(m.replaced), func(d ashlar.DiskID) bool { return m.nodes[d-1].gone }); len(m.replaced) > 0 {
-		n, epoch, disturbed := m.nodes[m.replaced[0]-1], m.group.Epoch, m.disturbed
-		var searched *process
-		m.ask(m.primary(), func(p *process) error {
-			searched = p
-			return p.replica.Search(epoch, n.id)
-		}, func() {
-			if m.disturbed == disturbed {
-				m.checkUnneeded(searched, n)
-			}
-			m.stop(n)
-			n.gone = true
-		})
+		m.deleteReplaced(m.nodes[m.replaced[0]-1])
 	}
+}
+
+// deleteReplaced has the primary search a replaced disk, which then deletes its replica.
+func (m *masters) deleteReplaced(n *node) {
+	epoch := m.group.Epoch
+	m.ask(m.primary(), func(p *process) error {
+		return n.search.poll(p, func() error {
+			disturbed := m.disturbed
+			err := p.replica.Search(epoch, n.id)
+			if err == nil && m.disturbed == disturbed {
+				m.checkUnneeded(p, n)
+			}
+			return err
+		})
+	}, func() {
+		m.stop(n)
+		n.gone = true
+	})
 }
 
 // yield passes the primary's role to the next replica.

@@ -32,6 +32,9 @@ type node struct {
 	backup *vfs.Mem
 	proc   *process // nil while it is down
 	gone   bool
+	// old says that the old release has used the disk, and imported that the new one has.
+	old, imported          bool
+	lostChunk, lostCatalog bool // of the old release
 
 	// The network loses the messages from and to the node until these times.
 	mute, deaf time.Duration
@@ -53,15 +56,17 @@ type node struct {
 	rejoin  time.Duration
 	// joined is the last epoch in which the replica has joined.
 	joined ashlar.Epoch
+	// search precedes the deletion of its replaced replica.
+	search job
 }
 
 // process is a running chunkserver. It is the Host of its replica.
 type process struct {
 	*owner
-	s       *sim
-	node    *node
-	store   *store.Store
-	disk    replica.Disk // without the delays, for the oracle
+	s    *sim
+	node *node
+	// openDisk has no delays. Its disk is for the oracle.
+	openDisk
 	replica *replica.Replica
 	// registered says that the masters know this process, and not an earlier one.
 	registered bool
@@ -75,12 +80,17 @@ func (s *sim) storeConfig(n *node) store.Config {
 	}
 }
 
+func (s *sim) addMachine() *node {
+	n := &node{id: ashlar.DiskID(len(s.nodes) + 1), fs: vfs.NewMem(), memory: make([]byte, store.MemorySize), search: job{}}
+	s.nodes = append(s.nodes, n)
+	return n
+}
+
 func (s *sim) addNode() *node {
-	n := &node{id: ashlar.DiskID(len(s.nodes) + 1), fs: vfs.NewMem(), memory: make([]byte, store.MemorySize)}
+	n := s.addMachine()
 	if err := errors.Join(vfs.MakeDir(n.fs, storeDir), store.Create(s.storeConfig(n))); err != nil {
 		s.fail("create a store: %v", err)
 	}
-	s.nodes = append(s.nodes, n)
 	s.start(n)
 	return n
 }
@@ -90,7 +100,7 @@ func (s *sim) start(n *node) {
 	if n.proc != nil || n.gone {
 		return
 	}
-	st, err := store.Open(s.storeConfig(n))
+	o, err := s.openDisk(n, n.fs)
 	if err != nil {
 		if s.logf("disk %d does not open: %v", n.id, err); !s.counts.indexLost {
 			s.fail("disk %d does not open: %v", n.id, err)
@@ -98,16 +108,23 @@ func (s *sim) start(n *node) {
 		n.gone = true
 		return
 	}
-	p := &process{owner: &owner{k: s.kernel}, s: s, node: n, store: st, disk: replica.InStore(st, groupID)}
-	p.replica, err = replica.Open(replica.Config{ID: n.id, Disk: slowDisk{p.disk, p}, Host: p, Scheduler: p.owner, Limits: s.knobs.limits})
+	p, st := &process{owner: &owner{k: s.kernel}, s: s, node: n, openDisk: o}, o.store
+	if s.knobs.lazy {
+		p.disk = replica.InStore(st, groupID)
+	}
+	p.replica, err = replica.Open(replica.Config{ID: n.id, Disk: slowDisk{o.disk, p}, Old: o.old, Host: p, Scheduler: p.owner, Limits: s.knobs.limits})
 	if err == nil && st.Incomplete() != "" {
 		err = st.MarkComplete()
+	}
+	if err == nil && o.importer != nil {
+		err = o.importer.MarkComplete(groupID)
 	}
 	if err != nil {
 		s.fail("start disk %d: %v", n.id, err)
 		return
 	}
 	s.logf("disk %d starts, unclean %v, with %s", n.id, p.replica.State().Unclean(st.Life()), describe(p.replica.State()))
+	n.imported = true
 	n.proc, n.journalDamaged, n.suspect = p, false, n.suspect || p.replica.State().Incomplete
 	s.disturbed++
 }
@@ -118,7 +135,7 @@ func (s *sim) stop(n *node) {
 		s.logf("disk %d stops", n.id)
 		n.proc, n.trap = nil, nil
 		p.kill()
-		p.store.Abandon()
+		p.close()
 		s.disturbed++
 	}
 }
@@ -188,7 +205,7 @@ func (p *process) Call(ctx context.Context, disk ashlar.DiskID, request protocol
 	if err != nil {
 		return nil, err
 	}
-	if joined != "" && joined != s.dump(p) {
+	if joined != "" && !s.knobs.lazy && joined != s.dump(p) {
 		s.fail("disk %d has joined with\n%s\nbut the primary %d has\n%s", disk, joined, p.node.id, s.dump(p))
 	}
 	return reply, nil
@@ -278,6 +295,9 @@ func (d slowDisk) Commit(e replica.Edit) error {
 	}
 	if d.p.s.rng.IntN(1000) < d.p.s.knobs.steps {
 		_, _ = d.p.store.Step() // finish notices a failure
+		if d.p.importer != nil && d.p.s.rng.IntN(4) == 0 {
+			_, _ = d.p.importer.Step()
+		}
 	}
 	return d.finish(err)
 }
@@ -299,6 +319,12 @@ func (d slowDisk) Release(mark extent.Version, releases []extent.Release) error 
 		d.p.s.disturbed++ // the stripe can have a block that no disk had when a running read asked for it
 	}
 	return d.finish(d.Disk.Release(mark, releases))
+}
+
+func (d slowDisk) Relabel(mark extent.Version, spans []extent.Span, nonce uint64) error {
+	d.wait(2 * time.Millisecond)
+	d.p.s.logf("disk %d relabels %v", d.p.node.id, spans)
+	return d.finish(d.Disk.Relabel(mark, spans, nonce))
 }
 
 func (d slowDisk) Stripes() (map[string]uint64, error) {

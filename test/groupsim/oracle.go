@@ -22,6 +22,28 @@ type identity struct {
 	version  extent.Version
 }
 
+// content names the bytes of a block. Those of an imported block also depend on the replica's base.
+type content struct {
+	identity
+	base protocol.Base
+}
+
+func (p *process) content(id identity) content {
+	if id.version.Imported() {
+		return content{id, p.replica.State().Base}
+	}
+	return content{identity: id}
+}
+
+// checkContent fails if a block has had other bytes on any disk.
+func (s *sim) checkContent(p *process, id identity, block []byte) {
+	key, hash := p.content(id), extent.HashBlock(block)
+	if known, ok := s.contents[key]; ok && known != hash {
+		s.fail("disk %d gives version %s of position %x a second content", p.node.id, describe(id.version), id.position)
+	}
+	s.contents[key] = hash
+}
+
 // request names a client's write.
 type request struct {
 	session ashlar.SessionID
@@ -32,7 +54,7 @@ type request struct {
 func (s *sim) eachLayer(p *process, f func(ashlar.LayerID, extent.List)) {
 	layers, _ := p.disk.Layers() // a store that has failed is restarted
 	for _, id := range layers {
-		list, _, _ := p.disk.Scan(extent.Whole(id), math.MaxInt)
+		list, _, _ := p.disk.Scan(extent.Whole(id), math.MaxInt) // a file has fewer chunks than one scan imports
 		f(id, list)
 	}
 }
@@ -45,6 +67,9 @@ func (s *sim) dump(p *process) string {
 		fmt.Fprintf(&b, "layer %d %v:", id, record)
 		var at identity
 		for _, e := range list {
+			if s.counts.recordsLost && e.Version.Imported() && !s.scrubbed {
+				continue
+			}
 			if e.Start != at.position || e.Version != at.version {
 				fmt.Fprintf(&b, "%x [%x %s ", at.position, e.Start, describe(e.Version))
 			}
@@ -72,12 +97,16 @@ func (s *sim) blocks(p *process) map[identity]bool {
 	s.eachLayer(p, func(id ashlar.LayerID, list extent.List) {
 		var blocks []extent.Block
 		for _, e := range list {
-			for at := e.Start; at < e.End && e.Kind != extent.Zero; at += extent.BlockSize {
+			// A vanished file of the old release can leave a whole chunk missing, far beyond the cells.
+			for at := e.Start; at < e.End && at%ashlar.ChunkSizeMax < oldChunkSize && e.Kind != extent.Zero; at += extent.BlockSize {
 				blocks = append(blocks, extent.Block{Position: at, Version: e.Version})
 			}
 		}
 		_ = p.disk.Fetch(id, blocks)
 		for _, b := range blocks {
+			if b.Data != nil && b.Version.Imported() {
+				s.checkContent(p, identity{b.Position, b.Version}, b.Data)
+			}
 			all[identity{b.Position, b.Version}] = all[identity{b.Position, b.Version}] || b.Data != nil
 		}
 	})
@@ -90,11 +119,7 @@ func (s *sim) committing(p *process, e replica.Edit) func() {
 		for at := c.Start; c.Kind == protocol.PutData && at < c.End; at += extent.BlockSize {
 			var block [extent.BlockSize]byte
 			copy(block[:], c.Data[at-c.Start:])
-			id, hash := identity{at, c.Version}, extent.HashBlock(block[:])
-			if known, ok := s.contents[id]; ok && known != hash {
-				s.fail("disk %d gives version %s of position %x a second content", p.node.id, describe(c.Version), at)
-			}
-			s.contents[id] = hash
+			s.checkContent(p, identity{at, c.Version}, block[:])
 		}
 	}
 	if len(e.Values) == 1 && strings.HasPrefix(e.Values[0].Name, "receipt") {
@@ -222,7 +247,10 @@ func (s *sim) unreadable(p *process, f *file, positions []uint64, certain bool) 
 	for _, at := range positions {
 		visible, _ := p.disk.Visible(extent.Span{Layer: f.address.Layer, Start: at, End: at + extent.BlockSize})
 		for _, other := range s.reachable() {
-			if certain && len(visible) > 0 && s.blocks(other)[identity{at, visible[0].Version}] {
+			if !certain || len(visible) == 0 {
+				break
+			}
+			if id := (identity{at, visible[0].Version}); p.content(id) == other.content(id) && s.blocks(other)[id] {
 				s.fail("position %x of layer %d is unreadable, but disk %d has it", at, f.address.Layer, other.node.id)
 			}
 		}
@@ -236,7 +264,7 @@ func (s *sim) checkUnneeded(primary *process, n *node) {
 	}
 	own, other := s.blocks(primary), s.blocks(n.proc)
 	for _, id := range sortedIdentities(own) {
-		if !own[id] && other[id] {
+		if !own[id] && other[id] && primary.content(id) == n.proc.content(id) {
 			s.fail("disk %d lacks version %s of position %x, which disk %d has", primary.node.id, describe(id.version), id.position, n.id)
 		}
 	}
@@ -245,13 +273,14 @@ func (s *sim) checkUnneeded(primary *process, n *node) {
 // checkEqual checks that the replicas are equal, and that a scrub has left each with all blocks that any has.
 func (s *sim) checkEqual() {
 	primary := s.masters.primary().proc
+	s.scrubbed = true
 	want := s.dump(primary)
 	for _, n := range s.masters.members(ashlar.InSync) {
 		if got := s.dump(n.proc); got != want {
 			s.fail("disk %d has\n%s\nbut the primary %d has\n%s", n.id, got, primary.node.id, want)
 		}
 		for _, other := range s.reachable() {
-			if s.counts.damaged && other != n.proc {
+			if (s.counts.damaged || s.past != nil) && other != n.proc {
 				s.checkUnneeded(n.proc, other.node)
 			}
 		}

@@ -161,6 +161,12 @@ var kinds = []kind{
 	{"accept", true, 2, args(below(8)), func(s *sim, a [4]int) { s.masters.accept(a[0]) }},
 	{"roll-back", true, 2, args(disk), func(s *sim, a [4]int) { s.masters.rollBack(s.node(a[0])) }},
 
+	// The steps before "upgrade" run on the old release, as oldSteps says. Its first two arguments have a bit for each disk
+	// that is killed or loses power. The nodes start within the pause, and the last argument interrupts each import that often.
+	{"upgrade", false, 0, args(oneOf(0, 0, 0, -1, 1, 2), oneOf(0, 0, 0, 0, 0, -1, 1, 2, 3), oneOf(0, 0, 10, 1000, 8000), oneOf(0, 0, 0, 1, 2)), func(*sim, [4]int) {}},
+	// The old release is killed after some calls of its file systems, or stops after some steps on a disk.
+	{"interrupt", false, 0, args(func(g *generator) int { return g.IntN(2) * g.IntN(100) }, below(30)), func(*sim, [4]int) {}},
+	{"lose-old-file", true, 0, args(disk, pause, below(4)), func(s *sim, a [4]int) { s.down(s.node(a[0]), a[1], func(n *node) { s.loseOldFile(n, a[2]) }) }},
 	{"start", false, 0, args(disk), func(s *sim, a [4]int) { s.start(s.node(a[0])) }},
 	{"wait", false, 0, nil, func(*sim, [4]int) {}},
 	{"diverge", true, 0, args(disk, aFile, aBlock), func(s *sim, a [4]int) { s.diverge(s.node(a[0]), s.file(a[1]), a[2]) }},
@@ -205,6 +211,43 @@ func Generate(seed uint64) Schedule {
 		s.Steps = append(s.Steps, step)
 	}
 	return s
+}
+
+// GenerateUpgrade returns a random schedule that begins with the old release.
+func GenerateUpgrade(seed uint64) Schedule {
+	s := Generate(seed)
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 4)), replicas: s.Replicas}
+	draw := func(name string) Step {
+		step := Step{Kind: name}
+		for i, draw := range kindOf(name).args {
+			step.Args[i] = draw(g)
+		}
+		return step
+	}
+	at := 10 + g.IntN(len(s.Steps)*2/3)
+	steps := slices.DeleteFunc(slices.Clone(s.Steps[:at]), func(step Step) bool { return !hasOldMeaning(step.Kind) })
+	if g.IntN(3) > 0 {
+		// Layer operations have the most steps to interrupt.
+		last := []Step{draw("interrupt"), draw([]string{"write", "truncate", "snapshot", "merge"}[g.IntN(4)])}
+		if last[1].Kind == "merge" {
+			last = slices.Insert(last, 0, Step{Kind: "delete", Args: [4]int{1 + g.IntN(2)}})
+		}
+		steps = slices.Insert(steps, max(0, len(steps)-g.IntN(6)), last...)
+	}
+	// Nodes that stop one by one leave replicas that are up to date, but have earlier epochs.
+	for range oneOf(0, 0, 1, 3)(g) {
+		steps = append(steps, draw([]string{"renew", "shut-down"}[g.IntN(2)]))
+	}
+	if g.IntN(10) == 0 {
+		s.Steps = slices.Insert(s.Steps, at+g.IntN(10), draw("lose-old-file"))
+	}
+	s.Steps = slices.Concat(steps, []Step{draw("upgrade")}, s.Steps[at:])
+	return s
+}
+
+// upgradeAt returns the index of the step "upgrade", or -1.
+func (s Schedule) upgradeAt() int {
+	return slices.IndexFunc(s.Steps, func(step Step) bool { return step.Kind == "upgrade" })
 }
 
 func (s Schedule) String() string {

@@ -45,11 +45,14 @@ type Counts struct {
 	Compared, Copied, Fetched, Moves int
 
 	damaged, filled, indexLost, diverged bool
+	// recordsLost says that an imported disk does not know which of some blocks were holes.
+	recordsLost bool
 }
 
 // knobs are the parameters that differ between runs.
 type knobs struct {
 	replicas int
+	plain    bool
 	sizes    store.Sizes
 	limits   replica.Limits
 	tick     time.Duration
@@ -59,6 +62,8 @@ type knobs struct {
 	keepRestarted, keepUnsynced bool
 	// accept lets an administrator accept losses.
 	accept bool
+	// lazy keeps the oracle from importing chunks. It then compares the replicas only at the end.
+	lazy bool
 }
 
 // sim is one run.
@@ -73,6 +78,9 @@ type sim struct {
 	// world runs the masters' requests, and clients those of the schedule.
 	world, clients *owner
 	congested      time.Duration
+	// past is nil unless the run begins with an upgrade. unsyncedOld has its writes since the last sync.
+	past        *past
+	unsyncedOld []*clientWrite
 
 	sessions    [sessionCount]*session
 	lastSession ashlar.SessionID
@@ -85,13 +93,16 @@ type sim struct {
 	// used counts the running requests of clients by their layer.
 	used map[ashlar.LayerID]int
 
+	// scrubbed says that the last scrub has ended. It has settled which imported blocks are holes.
+	scrubbed bool
+
 	instant int
 	// loss is the last reported one, and losses has all that were recorded.
 	loss   ashlar.Epoch
 	losses map[ashlar.Epoch]bool
 	// disturbed counts the events that can change which disks are reachable, and what they have intact.
 	disturbed int
-	contents  map[identity]uint64
+	contents  map[content]uint64
 	versions  map[request][]extent.Version
 }
 
@@ -99,7 +110,7 @@ func newKnobs(s Schedule) knobs {
 	// The shrinker varies the high bits of the seed.
 	g := &generator{Rand: rand.New(rand.NewPCG(uint64(uint32(s.Seed)), 2))}
 	k := knobs{
-		replicas: s.Replicas, tick: ms(oneOf(10, 30, 100)(g)), steps: oneOf(0, 20, 200)(g),
+		replicas: s.Replicas, plain: s.Plain, tick: ms(oneOf(10, 30, 100)(g)), steps: oneOf(0, 20, 200)(g),
 		sizes: store.Sizes{
 			Journal: 192 << 10, Inline: 8 << 10, Segment: 256 << 10, Unsynced: 256 << 10, Reserve: reserve, Ballast: 4 << 10,
 			Cache: 64 << 10, Cost: oneOf(32, 128, 1024)(g), Writers: 1,
@@ -113,6 +124,7 @@ func newKnobs(s Schedule) knobs {
 		k.late, k.stale, k.keepRestarted, k.keepUnsynced, k.accept = oneOf(0, 0, 1, 4)(g), 40, g.IntN(3) == 0, true, true
 		k.limits.Results, k.limits.KeepChanges = oneOf(0, 0, 0, 4)(g), ms(oneOf(0, 0, 200)(g))
 	}
+	k.lazy = s.upgradeAt() >= 0 && g.IntN(2) == 0
 	return k
 }
 
@@ -126,7 +138,7 @@ func (s *sim) logf(format string, args ...any) {
 func Run(schedule Schedule, trace io.Writer) (Counts, error) {
 	s := newSim(schedule, trace)
 	defer s.close()
-	s.play(schedule.Steps)
+	s.play(schedule.Steps[schedule.upgradeAt()+1:])
 	s.finish()
 	return s.counts, s.err
 }
@@ -137,15 +149,21 @@ func newSim(schedule Schedule, trace io.Writer) *sim {
 		kernel: k, knobs: newKnobs(schedule), trace: trace, world: &owner{k: k}, clients: &owner{k: k},
 		tier:   tier{stripes: map[string]map[uint64][]byte{}},
 		losses: map[ashlar.Epoch]bool{0: true}, used: map[ashlar.LayerID]int{},
-		fenced: map[ashlar.SessionID]bool{}, layers: map[ashlar.LayerID]*layer{}, contents: map[identity]uint64{}, versions: map[request][]extent.Version{},
+		fenced: map[ashlar.SessionID]bool{}, layers: map[ashlar.LayerID]*layer{}, contents: map[content]uint64{}, versions: map[request][]extent.Version{},
 	}
 	s.masters = &masters{sim: s, group: ashlar.Group{ID: groupID}, asking: map[ashlar.DiskID]bool{}}
 	for range schedule.Replicas {
+		if schedule.upgradeAt() >= 0 {
+			s.masters.set(s.addMachine(), ashlar.InSync)
+			continue
+		}
 		n := s.addNode()
 		s.masters.set(n, ashlar.InSync)
 		n.proc.registered = true
 	}
-	s.endSessions()
+	if s.endSessions(); schedule.upgradeAt() >= 0 {
+		s.playPast(schedule.Steps)
+	}
 	s.masters.tick()
 	return s
 }
@@ -194,6 +212,9 @@ func (s *sim) finish() {
 	s.settle()
 	s.readAll()
 	s.settle()
+	for _, p := range s.reachable() {
+		s.finishImport(p)
+	}
 	for disturbed := -1; disturbed != s.disturbed && s.err == nil; s.settle() {
 		disturbed = s.disturbed
 		s.scrub()

@@ -37,18 +37,28 @@ func add(total *Counts, c Counts) {
 }
 
 func TestRandomSchedules(t *testing.T) {
+	runs, total := runSeeds(t, Generate, *seeds)
+	if runs >= 500 && (total.Operations < 100*runs || total.Faults < 3*runs) {
+		t.Errorf("a seed has %d operations and %d faults on average, expected at least 100 and 3", total.Operations/runs, total.Faults/runs)
+	}
+}
+
+// An upgrade takes about five times as long as another seed.
+func TestRandomUpgrades(t *testing.T) { runSeeds(t, GenerateUpgrade, (*seeds+4)/5) }
+
+func runSeeds(t *testing.T, generate func(seed uint64) Schedule, count uint64) (runs int, total Counts) {
+	t.Helper()
 	first, start := *from, time.Now()
 	if first == 0 {
 		first = 1 + rand.Uint64N(1<<31)
 	}
 	var mu sync.Mutex
-	var total Counts
 	var failed []uint64
 	next, undecidable := first, 0
 	take := func() (seed uint64, ok bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		if len(failed) >= *failures || *duration == 0 && next-first == *seeds || *duration > 0 && time.Since(start) > *duration {
+		if len(failed) >= *failures || *duration == 0 && next-first == count || *duration > 0 && time.Since(start) > *duration {
 			return 0, false
 		}
 		next++
@@ -58,7 +68,7 @@ func TestRandomSchedules(t *testing.T) {
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
 			for seed, ok := take(); ok; seed, ok = take() {
-				counts, err := Run(Generate(seed), nil)
+				counts, err := Run(generate(seed), nil)
 				mu.Lock()
 				if add(&total, counts); err != nil {
 					t.Errorf("seed %d: %v", seed, err)
@@ -70,19 +80,20 @@ func TestRandomSchedules(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	runs := int(next - first)
+	runs = int(next - first)
 	t.Logf("%d seeds from %d in %v. An administrator accepted a loss in %d. Totals: %+v", runs, first, time.Since(start).Round(time.Second), undecidable, total)
-	if len(failed) > 0 && *shrink {
-		short := Shrink(Generate(failed[0]), func(s Schedule) bool {
+	if len(failed) > 0 {
+		short := Shrink(generate(failed[0]), func(s Schedule) bool {
+			if !*shrink {
+				return false
+			}
 			_, err := Run(s, nil)
 			return err != nil
 		})
 		_, err := Run(short, nil)
 		t.Errorf("save this schedule, and run it with -schedule FILE:\n%v\n%v", short, err)
 	}
-	if runs >= 500 && (total.Operations < 100*runs || total.Faults < 3*runs) {
-		t.Errorf("a seed has %d operations and %d faults on average, expected at least 100 and 3", total.Operations/runs, total.Faults/runs)
-	}
+	return runs, total
 }
 
 func TestOneSchedule(t *testing.T) {
@@ -109,6 +120,9 @@ func TestTheTextOfAScheduleRepeatsItsRun(t *testing.T) {
 	for seed := range uint64(30) {
 		var first, second strings.Builder
 		s := Generate(seed)
+		if seed%2 == 0 {
+			s = GenerateUpgrade(seed)
+		}
 		parsed, err := Parse(s.String())
 		if err != nil {
 			t.Fatal(err)

@@ -99,7 +99,7 @@ var fullStages = []stage{
 	},
 	{
 		name: "released-all", subject: "all stored clusters, also those that are not at rest, the upgrade and its check", budget: 15 * time.Minute,
-		packages: "./test/released ./internal/chunkserver/oldstore", flags: integration + " -parallel=4", setup: systemPackages,
+		packages: "./test/released ./internal/chunkserver/oldstore ./internal/chunkserver/importer", flags: integration + " -parallel=4", setup: systemPackages,
 	},
 	{
 		name: "damage", subject: "damage to each structure of each kind of file on one node", budget: 3 * time.Minute,
@@ -257,8 +257,12 @@ var longStages = []stage{
 		packages: "./internal/chunkserver/store", env: "ASHLAR_CRASH_SEEDS=4", longEnv: "ASHLAR_CRASH_SEEDS=40", setup: systemPackages, noRepeat: true,
 	},
 	{
-		name: "group-rules", subject: "each broken rule of the replication fails a seed, and 1,000 single failures have no effect", budget: 4 * time.Minute,
-		packages: "./test/groupsim", flags: "-run=BrokenRule|SingleFailure -mutants -seeds=2000", noRepeat: true,
+		name: "group-rules", subject: "each broken rule of the replication fails a seed, and single failures have no effect", budget: 6 * time.Minute,
+		packages: "./test/groupsim", flags: "-run=BrokenRule|SingleFailure|CleanUpgrade -mutants -seeds=2000", noRepeat: true,
+	},
+	{
+		name: "group-upgrade", subject: "new seeds for one placement group that begin with the old store, and import its disks", budget: 4 * time.Minute,
+		packages: "./test/groupsim", flags: "-run=TestRandomUpgrades -from=0", short: "-for=3m", long: "-seeds=50000", noRepeat: true,
 	},
 	{
 		name: "takeover", subject: "all takeovers of two and three replicas after a few operations and faults", budget: 3 * time.Minute,
