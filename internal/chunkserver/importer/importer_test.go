@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"path"
 	"strings"
 	"sync"
@@ -57,6 +58,8 @@ func writeOld(d *chunkstore.Disk, layer ashlar.LayerID, position uint64, size in
 	return d.Write(chunkstore.Key{Group: group, Layer: layer, Index: extent.Chunk(position)}, w)
 }
 
+var inSync = chunkstore.GroupRecord{Config: ashlar.Group{ID: group, Epoch: 1, Members: []ashlar.Member{{Disk: 1, State: ashlar.InSync}}}, LastInSync: 1, Adopted: 1}
+
 // oldDisk returns a disk that the old release has filled and closed.
 func oldDisk(t *testing.T, fill func(*chunkstore.Disk) error) *vfs.Mem {
 	t.Helper()
@@ -66,8 +69,7 @@ func oldDisk(t *testing.T, fill func(*chunkstore.Disk) error) *vfs.Mem {
 	c.Engine, c.Checkpoint = sortedtest.Engine{}, 16
 	must(t, chunkstore.Format(mem, dir, c.Cluster))
 	d := chunkstoretest.Open(t, c)
-	record := chunkstore.GroupRecord{Config: ashlar.Group{ID: group, Epoch: 1, Members: []ashlar.Member{{Disk: 1, State: ashlar.InSync}}}, LastInSync: 1, Adopted: 1}
-	must(t, errors.Join(d.SetGroup(record), fill(d), d.SyncGroup(group), d.Close()))
+	must(t, errors.Join(d.SetGroup(inSync), fill(d), d.SyncGroup(group), d.Close()))
 	return mem
 }
 
@@ -102,7 +104,7 @@ func openDisk(fsys vfs.FS, dir string, engine sorted.Engine, journal uint64) (*i
 		return nil, err
 	}
 	return importer.Open(importer.Config{
-		ID: 1, FS: fsys, Dir: dir, Old: old, Store: s, StripeName: wire.StripeID.String, Random: func() uint64 { return 7 }, Logger: slog.New(slog.DiscardHandler),
+		ID: 1, FS: fsys, Dir: dir, Old: old, Store: s, StripeName: wire.StripeID.String, Random: rand.Uint64, Logger: slog.New(slog.DiscardHandler),
 	})
 }
 

@@ -24,10 +24,11 @@ import (
 
 func TestTheImportedDisksOfEachReleaseReadAsWithTheOldStore(t *testing.T) {
 	archives, err := filepath.Glob("../../../test/released/testdata/*/cluster.tar.xz")
-	if len(archives) == 0 {
+	scenarios, _ := filepath.Glob("../../../test/released/testdata/scenarios/*/cluster.tar.xz")
+	if len(archives) == 0 || len(scenarios) == 0 {
 		t.Fatalf("found no stored cluster: %v", err)
 	}
-	for _, archive := range archives {
+	for _, archive := range append(archives, scenarios...) {
 		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
 			t.Parallel()
 			imported, reference, blocks := unpack(t, archive), unpack(t, archive), 0

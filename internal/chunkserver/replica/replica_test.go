@@ -310,3 +310,33 @@ func TestRefusedRequestsChangeNothing(t *testing.T) {
 		c.mustHave(t, 2, 1, 0, data)
 	})
 }
+
+func TestADownwardMergeMovesAnyNumberOfChildren(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.configure(ashlar.InSync, ashlar.Offline)
+		primary, epoch, lower, upper := c.replicas[0], c.address(1).Epoch, random(1, 2*block), random(2, block)
+		var children []ashlar.LayerID
+		for id := range ashlar.LayerID(120) {
+			children = append(children, 3+id)
+		}
+		must(t, errors.Join(
+			c.write(1, 0, lower), primary.Cut(epoch, protocol.Cut{Layer: 1, Generation: 2, Children: []ashlar.LayerID{2}}),
+			c.write(2, 0, upper), primary.Cut(epoch, protocol.Cut{Layer: 2, Generation: 2, Children: children}),
+		))
+		c.configure(ashlar.InSync, ashlar.Syncing)
+		c.configure(ashlar.InSync, ashlar.Offline)
+		for range 2 {
+			must(t, primary.MergeDown(c.address(1).Epoch, 1, 2))
+		}
+		c.configure(ashlar.InSync, ashlar.Syncing)
+		for i, r := range c.replicas {
+			if merged, err := r.Disk.Layer(2); !merged.Tombstone || err != nil {
+				t.Errorf("disk %d has the merged layer %+v: %v", i+1, merged, err)
+			}
+			for _, id := range children {
+				c.mustHave(t, i+1, id, 0, append(upper, lower[block:]...))
+			}
+		}
+	})
+}

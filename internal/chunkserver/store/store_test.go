@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/extent"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/store/index"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/store/segment"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted/sortedtest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -324,5 +325,36 @@ func TestALayerIsFoundInAFamilyThatItHasLeft(t *testing.T) {
 			t.Errorf("%s a checkpoint, the family has the layers %v: %v", when, got, err)
 		}
 		must(t, s.Checkpoint())
+	}
+}
+
+func TestARelabelledBlockKeepsItsBytesAndItsCut(t *testing.T) {
+	mem := disk(200 * mib)
+	s := create(t, store.Config{FS: mem, Manual: true})
+	cut, mark := extent.Version{Epoch: 1, Op: 1}, extent.Version{Epoch: 1, Op: 2}
+	must(t, errors.Join(write(s, 1, 0, 4*block, 1), commit(s, func(t *store.Txn) { t.Zero(1, 2*block+100, extent.Endless, cut) })))
+	wantKind(t, s.Relabel(1, mark, []extent.Span{{Layer: 1, Start: block, End: 2 * block}, {Layer: 1, End: block}}, 9), ashlar.Invalid)
+	must(t, s.Relabel(1, mark, []extent.Span{{Layer: 1, Start: block, End: 4 * block}}, 9))
+	s, err := store.Open(store.Config{FS: mem.CrashClone(nil), Dir: dir, Engine: sortedtest.Engine{}, Manual: true})
+	must(t, err)
+	defer s.Abandon()
+	mustRead(t, s, 1, 0, 3*block, 1)
+	list, err := s.Extents(1, 1, 0, 4*block, false)
+	changes, _, changesErr := s.Changes(1, cut)
+	if len(list) != 3 || list[0].Version.Nonce != 0 || list[1].Version.Nonce != 9 || list[2].Version != cut || len(changes) != 1 || errors.Join(err, changesErr) != nil {
+		t.Fatalf("the layer has %+v, and the change list %+v: %v", list, changes, errors.Join(err, changesErr))
+	}
+}
+
+func TestAnInvalidChunkFileIsNotAdopted(t *testing.T) {
+	s, sums := create(t, store.Config{FS: disk(200 * mib), Manual: true}), extent.Sums(nil).AppendFingerprint(1, 2)
+	for _, f := range []store.ChunkFile{
+		{Location: segment.Location{Name: "../outside"}},
+		{Extents: extent.List{{End: block, Sums: sums}}},
+		{Location: segment.Location{Name: "a"}, Extents: extent.List{{End: 2 * block, Sums: sums}}},
+		{Location: segment.Location{Name: "a"}, Chunk: 1, Extents: extent.List{{End: block, Sums: sums}}},
+		{Location: segment.Location{Name: "a"}, Extents: extent.List{{End: block, Kind: extent.Cold, Sums: sums}}},
+	} {
+		wantKind(t, commit(s, func(t *store.Txn) { t.Adopt(1, f) }), ashlar.Invalid)
 	}
 }
