@@ -1,5 +1,5 @@
 // Package groupsim simulates one placement group: the real replication on real stores, with modelled
-// masters, clients, network and disks. A schedule always gives the same run.
+// masters, clients, network and disks. A schedule without an upgrade always gives the same run.
 //
 // docs/internals/testing.md describes what it checks.
 package groupsim

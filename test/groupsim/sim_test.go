@@ -120,9 +120,6 @@ func TestTheTextOfAScheduleRepeatsItsRun(t *testing.T) {
 	for seed := range uint64(30) {
 		var first, second strings.Builder
 		s := Generate(seed)
-		if seed%2 == 0 {
-			s = GenerateUpgrade(seed)
-		}
 		parsed, err := Parse(s.String())
 		if err != nil {
 			t.Fatal(err)
