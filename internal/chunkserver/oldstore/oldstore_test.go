@@ -1,6 +1,7 @@
 package oldstore_test
 
 import (
+	"bytes"
 	"errors"
 	"flag"
 	"fmt"
@@ -21,7 +22,36 @@ var (
 )
 
 func config(fsys vfs.FS) oldstore.Config {
-	return oldstore.Config{FS: fsys, Dir: dir, Cluster: chunkstoretest.Cluster, BootID: "boot-1", Engine: sortedtest.Engine{}}
+	return oldstore.Config{FS: zeroHolesFS{fsys}, Dir: dir, Cluster: chunkstoretest.Cluster, BootID: "boot-1", Engine: sortedtest.Engine{}}
+}
+
+// zeroHolesFS lets holes have only zeros, as lseek(2) promises. After a power loss, vfs.Mem calls a torn
+// first write of a page a hole, and still returns its sectors. The two stores could then see different files.
+type zeroHolesFS struct{ vfs.FS }
+
+type zeroHolesFile struct{ vfs.File }
+
+func (z zeroHolesFS) Open(name string) (vfs.File, error) {
+	f, err := z.FS.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	return zeroHolesFile{f}, nil
+}
+
+func (f zeroHolesFile) HoleEnd(offset int64) (int64, error) {
+	end, err := f.File.HoleEnd(offset)
+	if err != nil || end <= offset {
+		return end, err
+	}
+	b := make([]byte, end-offset)
+	if _, err := f.ReadAt(b, offset); err != nil {
+		return 0, err
+	}
+	if zeros := len(b) - len(bytes.TrimLeft(b, "\x00")); zeros < len(b) {
+		end = max(offset, (offset+int64(zeros))/blockSize*blockSize)
+	}
+	return end, nil
 }
 
 // eachWorkload calls f with a stopped disk for each seed.
