@@ -12,7 +12,7 @@ const never = math.MaxInt
 // anything is the value of a write after which a cell may have any content.
 const anything = math.MaxUint64
 
-// garbled is the value of a cell whose bytes are not those of one write.
+// garbled is the value of a cell whose bytes match no single write.
 const garbled = anything - 1
 
 // write is what the clients know about a change of some cells.

@@ -22,7 +22,7 @@ type identity struct {
 	version  extent.Version
 }
 
-// content names the bytes of a block. Those of an imported block also depend on the replica's base.
+// content names the bytes of a block. An imported block's bytes also depend on the replica's base.
 type content struct {
 	identity
 	base protocol.Base

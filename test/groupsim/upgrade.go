@@ -83,7 +83,7 @@ func (s *sim) playPast(steps []Step) {
 	}
 }
 
-// upgrade stops the old release, and starts the new one. The arguments are those of the step.
+// upgrade stops the old release, and starts the new one. It takes the step's arguments.
 func (p *past) upgrade(a [4]int) {
 	killed, lostPower, pause, interruptions := a[0], a[1], a[2], a[3]
 	p.halt()

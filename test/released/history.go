@@ -150,7 +150,7 @@ func (h History) verifyDir(volume fs.FS, dir string, files fileHistories) error 
 	return errors.Join(errs...)
 }
 
-// verifyFile requires each block to have its synced content, or that of a later write.
+// verifyFile requires each block to have the content of its synced write or of a later one.
 func (h History) verifyFile(got []byte, indexes []int) error {
 	var synced []byte
 	var maxSize int

@@ -28,7 +28,7 @@ func (g *group) importChunk(c place, mark extent.Version) error {
 	done := replica.Edit{Mark: mark, Values: []replica.Value{chunkValue(c)}}
 	if old == nil && g.trustsCatalog.Load() {
 		return nil
-	} else if old == nil { // a file that shows up later must not replace what is written there
+	} else if old == nil { // a file that shows up later must not replace newer writes
 		return g.commit(done, nil)
 	}
 	r := &chunk{Chunk: old, g: g, place: c, mark: mark}

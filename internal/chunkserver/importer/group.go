@@ -87,7 +87,7 @@ func (g *group) checkCatalog() error {
 	return ashlar.E("import", ashlar.IO, g.Dir, errors.Join(cause, g.commitDurably(replica.Edit{Values: []replica.Value{catalogValue(catalogLost)}}.Txn(g.id))))
 }
 
-// start imports the doubtful chunks, because a reboot would change what is known about them. It then stores the replica's state.
+// start imports the doubtful chunks, because their unsynced data may not survive a reboot. It then stores the replica's state.
 func (g *group) start() error {
 	lastInSync, base := g.epochs()
 	_, known, err := g.Old.Changes(g.id, lastInSync, math.MaxInt)

@@ -109,7 +109,8 @@ func (t *term) compareImports(own, p *peer) ([]extent.Span, error) {
 	return differed, t.rebase(p, s.Base, protocol.Union(slices.Concat(listed, differed)))
 }
 
-// rescue is the part of fillHoles that a replica needs which was absent at the first takeover. The in-sync replicas get its result too.
+// rescue copies chunks that the primary has lost with its catalog, from a replica that was absent at the first
+// takeover. It also sends them to the in-sync replicas.
 func (t *term) rescue(p *peer, entries []protocol.Entry, listed []extent.Span) error {
 	changed := map[ashlar.LayerID]bool{}
 	for _, span := range listed { // a deletion or merge lists the whole layer
@@ -138,7 +139,7 @@ func (t *term) rescue(p *peer, entries []protocol.Entry, listed []extent.Span) e
 func (t *term) rebase(p *peer, base protocol.Base, spans []extent.Span) error {
 	for len(spans) > 0 {
 		pieces, err := t.nextPieces(&spans, protocol.ForComparing, t.Limits.PieceBytes)
-		if err == nil { // only intact blocks can confirm those of the replica
+		if err == nil { // the primary's blocks must be intact for the comparison
 			_, err = t.verify(p.ctx, importedRuns(pieces), p.disk)
 		}
 		if err != nil {

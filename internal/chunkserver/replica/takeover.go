@@ -133,7 +133,9 @@ func (t *term) askFormer(own *peer, take func(own, other *peer) error) {
 	})
 	for _, p := range former {
 		if p != nil {
-			_ = take(own, p) // a loss is recorded in any case
+			// A failure counts as the replica's absence. An unclean primary records its loss in any case.
+			// A clean one without a catalog records none, and lacks its lost chunks until rescue runs.
+			_ = take(own, p)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// BeforeUpgrade returns the problems of a leader of the previous release, those of its gateways, and the
+// BeforeUpgrade returns the problems that a leader of the previous release and its gateways report, and the
 // missing sources of LUNs and NFS exports. Unlike Complete, it fails if it cannot read a part.
 func BeforeUpgrade(ctx context.Context, c *admin.Conn, st *wire.Status) ([]wire.Problem, error) {
 	r := &Report{Status: st}

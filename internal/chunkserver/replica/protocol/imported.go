@@ -32,7 +32,7 @@ func ImportedState(base Base, lastInSync ashlar.Epoch, whole bool) State {
 	return State{History: []Period{{0, mark}}, Stable: importTerm, Base: base}
 }
 
-// Unconverted reports whether a mark is that of a replica that has not taken over or joined since its import.
+// Unconverted reports whether a mark belongs to a replica that has not taken over or joined since its import.
 func Unconverted(mark extent.Version) bool { return Term(mark) == importTerm }
 
 // Original reports whether the imported blocks of a replica are still those that its own disk has had.
