@@ -29,7 +29,7 @@ var mutants = []struct{ name, file, right, wrong string }{
 	},
 	{
 		"4 a takeover confirms receipts without taking the blocks", "replica/takeover.go",
-		"runs := protocol.RollForward(own, other, mark)", "runs, other := own, own",
+		"runs := protocol.RollForward(own, other, mark)", "runs, other, _ := own, own, mark",
 	},
 	{
 		"5 a resynchronization keeps higher versions", "replica/protocol/runs.go",
